@@ -16,6 +16,7 @@ from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
 from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
 
 _WIDTH = 100
@@ -42,8 +43,11 @@ def survey_text(title: str, found: Survey) -> str:
     lines = [visible(title)]
     if found.inspection.cases:
         sides = Counter(side for _, side in found.sides)
+        tests = f", {found.declared_tests} for testing" if found.declared_tests else ""
         counts = f"{found.inspection.cases} found, {found.inspection.complete} usable"
-        lines.append(_row("cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation"))
+        lines.append(
+            _row("cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation{tests}")
+        )
     if found.opted_out is not None:
         lines.append(_row("opt-outs", f"{_counted(found.opted_out, 'patient')} left out"))
     if found.set_aside:
@@ -64,6 +68,11 @@ def differences_text(report: Report) -> str:
     if not report.differences:
         if not any(found.statistics.labels for found in report.surveys.values() if found.statistics):
             return "The data sets agree in dimensions, channels and classes."
+        if any(each.code == NoticeCode.LABELS_ASSUMED for found in report.surveys.values() for each in found.notices):
+            return (
+                "The data sets agree in dimensions, spacing and channels.\n"
+                "Their labels have no names, so it is unknown whether they mean the same."
+            )
         return "The data sets agree in dimensions, spacing, channels and labels."
     lines = ["Between the data sets"]
     for each in report.differences:

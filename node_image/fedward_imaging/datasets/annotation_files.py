@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from enum import StrEnum
+from itertools import islice
 from pathlib import Path
 from typing import BinaryIO
+
+from fedward_protocol.reasons import Reason, RefusedError
 
 IMPORT_REMEDY = "convert them to masks with `fedward data import FOLDER NEW_FOLDER`, and use the new folder"
 
@@ -33,6 +37,16 @@ _SIGNS = (
     (Tool.QUPATH, ('"Feature"', '"coordinates"')),
     (Tool.QUPATH, ('"FeatureCollection"',)),
 )
+_UNREAD_SIGNS = (
+    ("ASAP XML", ("<ASAP_Annotations",)),
+    ("Aperio XML", ("<Annotations", "<Region", "<Vertex")),
+    ("Pascal VOC XML", ("<annotation", "<bndbox>")),
+    ("Label Studio JSON", ('"from_name"', '"to_name"')),
+    ("Label Studio JSON", ('"annotation_id"', '"original_width"')),
+    ("VGG Image Annotator", ('"shape_attributes"',)),
+)
+_YOLO_LINE = re.compile(r"\s*\d+( +[01](\.\d+)?){4,}\s*($|\n)")
+_MOST_PEEKED = 200
 
 
 def tool_of(name: str, open_file: Callable[[], BinaryIO]) -> Tool | None:
@@ -41,15 +55,46 @@ def tool_of(name: str, open_file: Callable[[], BinaryIO]) -> Tool | None:
         return None
     if name.lower().endswith(".geojson"):
         return Tool.QUPATH
+    text = _peek(open_file)
+    return next((tool for tool, keys in _SIGNS if all(key in text for key in keys)), None)
+
+
+def unread_format(name: str, open_file: Callable[[], BinaryIO]) -> str | None:
+    """Return the format of annotations that no import reads; None for any other file."""
+    if name.lower().endswith(".txt"):
+        line = _YOLO_LINE.match(_peek(open_file))
+        return "YOLO" if line and "." in line[0] else None
+    text = _peek(open_file) if name.lower().endswith(_ENDINGS) else ""
+    return next((known for known, keys in _UNREAD_SIGNS if all(key in text for key in keys)), None)
+
+
+def refusal_of_format(name: str) -> RefusedError:
+    """Return the error for annotations in an `unread_format`."""
+    cause = f"the folder has {name} annotations, which are not read"
+    remedy = "export them as COCO or GeoJSON for `fedward data import`, or as masks"
+    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
+
+
+def describe_unread(files: Iterable[Path]) -> RefusedError | None:
+    """Return the error for a folder with annotations that no import reads; None if it has none."""
+    texts = (path for path in files if path.name.lower().endswith((*_ENDINGS, ".txt")) and path.is_file())
+    name = next(filter(None, map(_unread_format_of_file, islice(texts, _MOST_PEEKED))), None)
+    return refusal_of_format(name) if name else None
+
+
+def _unread_format_of_file(path: Path) -> str | None:
+    return unread_format(path.name, lambda: path.open("rb"))
+
+
+def _peek(open_file: Callable[[], BinaryIO]) -> str:
     try:
         with open_file() as stream:
             content = stream.read(_PEEKED_BYTES)
             stream.seek(max(len(content), stream.seek(0, 2) - _PEEKED_BYTES))
             content += stream.read()
     except OSError:
-        return None
-    text = content.decode(json.detect_encoding(content), errors="replace")
-    return next((tool for tool, keys in _SIGNS if all(key in text for key in keys)), None)
+        return ""
+    return content.decode(json.detect_encoding(content), errors="replace")
 
 
 def describe_annotations(files: Iterable[Path]) -> str | None:

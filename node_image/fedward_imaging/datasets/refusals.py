@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 from fedward_protocol.datasets.comparison import listed
@@ -32,14 +33,19 @@ class Choice:
 
     Attributes:
         cases: how many it gives; 0 if it has not been tried.
+        unlabelled: the number of further scans that it finds, which have no mask.
+        sample: the files of a few of its cases.
     """
 
     meaning: str
     fields: Mapping[str, Any]
     cases: int = 0
+    unlabelled: int = 0
+    sample: tuple[Path, ...] = ()
 
     def __str__(self) -> str:
-        count = f" ({self.cases} cases)" if self.cases > 1 else ""
+        further = f", and {self.unlabelled} scans without a mask" if self.unlabelled else ""
+        count = f" ({self.cases} cases{further})" if self.cases > 1 else ""
         return f"{self.meaning}{count}:\n  {json.dumps(self.fields, ensure_ascii=False)}"
 
 
@@ -58,6 +64,11 @@ class UndescribedError(ExplainedError):
         super().__init__(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, advice + remedy, advice + site_remedy)
         self.has_masks = has_masks
         self._suggest = suggest
+
+    def narrow(self, select: Callable[[Iterable[Choice]], Iterable[Choice]]) -> None:
+        """Pass the descriptions through a function, once they are asked for."""
+        suggest = self._suggest
+        self._suggest = lambda: select(suggest())
 
     @cached_property
     def choices(self) -> list[Choice]:

@@ -81,6 +81,7 @@ class Survey:
         opted_out: patients who are left out because of the opt-outs; None without a list.
         brightness: where its pictures are bright; it stays at the site too.
         set_aside: the number of cases that a person has set aside.
+        declared_tests: the number of usable cases that the data set holds out for testing.
     """
 
     inspection: Inspection
@@ -94,6 +95,7 @@ class Survey:
     opted_out: int | None = None
     brightness: tuple[float, ...] = ()
     set_aside: int = 0
+    declared_tests: int = 0
 
 
 def survey(
@@ -188,6 +190,7 @@ def survey(
     problems = problems_of(checked.read, folder.unopened)
     placed = [(each.case, each.split) for each in checked.used]
     patient_of = {each.case.name: each.patient for each in checked.cases}
+    tests = {each.case.name for each in dataset.declared() if each.split == TEST}
     return Survey(
         inspection=checked.counts(),
         statistics=statistics,
@@ -200,6 +203,7 @@ def survey(
         opted_out=len(dataset.opt_outs.excluded) if dataset.opt_outs.verdicts else None,
         brightness=mean_pattern([pattern for _, _, (_, pattern) in used]),
         set_aside=len(dataset.set_aside),
+        declared_tests=sum(each.is_usable and each.case.name in tests for each in checked.read),
     )
 
 

@@ -27,6 +27,7 @@ class CaseList:
         source: what lists them, for the account; "" for a guess.
         unused: the files that are left aside, with the reason.
         tables: those that list the cases.
+        telling_columns: their unread columns that tell joined masks of a scan apart.
     """
 
     cases: tuple[Case, ...]
@@ -35,6 +36,7 @@ class CaseList:
     notices: tuple[Notice, ...] = ()
     unused: Mapping[Path, Unused] = field(default_factory=dict)
     tables: tuple[Path, ...] = ()
+    telling_columns: tuple[str, ...] = ()
 
     def as_folder(self, layout: str, root: Path) -> Folder:
         """Return the data set with these cases, still without labels."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import product
@@ -73,10 +73,12 @@ def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
     is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
     entries: dict[object, Entry] = {}
     lost = []
+    telling: list[str] = []
     for path in paths:
         table = read_label_table(path, [MASK, description.mask_column or MASK, *description.columns.values()])
         positions = _columns(table, description)
         split = table_split(description.folder, path) if is_one_per_split else None
+        joined: dict[tuple[Path, str], dict[Path, Row]] = defaultdict(dict)
         for row in table.rows:
             scan = images.only(table, row, positions[IMAGE], is_mask=False)
             has_mask = bool(columns.class_in(row.cells[positions[MASK]]))
@@ -96,14 +98,26 @@ def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
                 entry.scans.append((channel, scan))
             if mask and (label, mask) not in entry.masks:
                 entry.masks.append((label, mask))
+                joined[entry.scans[0][1], label][mask] = row
+        telling += _telling_columns(table, positions.values(), [list(rows.values()) for rows in joined.values()])
     if not entries:
         raise table.invalid("has no row whose image and mask are in the folder", "give their paths from the table")
     found = list_cases(list(entries.values()), description, listed(path.name for path in paths))
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
     notices = notice_about(lost, NoticeCode.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
     notices += _shared_mask_notices(found.cases)
+    telling = list(dict.fromkeys(telling))
+    notices += notice_about(
+        [case.name for case in found.cases if telling and len(mask_files(case)) > max(len(case.masks), 1)],
+        NoticeCode.LABELS_ASSUMED,
+        "the masks in several rows of a scan are joined, although a column tells them apart",
+        f'If it names readers, keep the rows of one. If it names labels, rename it to "{MASK_LABEL}":',
+        listed(telling),
+    )
     unused = dict.fromkeys(images.paths, Unused.NO_CASE)
-    return replace(found, notices=found.notices + notices, unused=unused, tables=tuple(paths))
+    return replace(
+        found, notices=found.notices + notices, unused=unused, tables=tuple(paths), telling_columns=tuple(telling)
+    )
 
 
 def rows_of(base: Path, cases: Sequence[Case]) -> list[list[str]]:
@@ -129,6 +143,15 @@ def linking_tables(root: Path, description: Description, files: Sequence[Path]) 
                 fields = {"caseTable": relative_path(description.folder, path)}
                 is_usual = (class_name(scan), class_name(mask)) == (IMAGE, MASK)
                 yield fields if is_usual else fields | {"scanColumn": scan, "maskColumn": mask}
+
+
+def _telling_columns(table: Table, read: Collection[int], joined: Sequence[Sequence[Row]]) -> Iterator[str]:
+    """Yield the unread columns whose values recur, as labels and readers do, and differ between joined rows."""
+    for column, name in enumerate(table.columns):
+        do_values_recur = 2 * len(set(table.values(column))) <= len(table.rows)
+        differs = any(len({row.cells[column] for row in rows}) > 1 for rows in joined)
+        if name and column not in read and do_values_recur and differs:
+            yield name
 
 
 def _shared_mask_notices(cases: Sequence[Case]) -> tuple[Notice, ...]:

@@ -65,7 +65,8 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
     for path, fit in masks.items():
         key, (reading, *_) = fit.choose(owners)
         if key in owners:
-            _add_mask(_only_owner(list(owners[key].values()), path, paths), path, reading, paths)
+            fitting = _in_same_split(list(owners[key].values()), path, paths, description)
+            _add_mask(_only_owner(fitting, path, paths), path, reading, paths)
         else:
             strays.append(path)
     found = list_cases(entries, description, DESCRIPTION)
@@ -157,6 +158,20 @@ def _with_other_zeros(of_masks: Collection[_Key], of_scans: Collection[_Key]) ->
     masks = {plain(key): key for key in of_masks}
     are_distinct = len(scans) == len(of_scans) and len(masks) == len(of_masks)
     return {masks[each]: scans[each] for each in scans.keys() & masks.keys()} if are_distinct else {}
+
+
+def _in_same_split(
+    entries: list[Entry], mask: Path, paths: Mapping[Path, str], description: Description
+) -> list[Entry]:
+    """Choose among scans such as testA_1 and testB_1 by the spelling of {split}."""
+
+    def spellings(path: Path, patterns: Sequence[PathPattern]) -> set[str | None]:
+        return {values.get(SPLIT) for pattern in patterns for values in pattern.readings(paths[path])}
+
+    if len(entries) == 1:
+        return entries
+    own = spellings(mask, description.mask_paths)
+    return [each for each in entries if own & spellings(each.scans[0][1], description.scan_paths)] or entries
 
 
 def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str]) -> Entry:

@@ -6,6 +6,7 @@ fit, the guess stops and offers a description of each.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -13,12 +14,13 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import TEST, Case, Unused, Volume, notice_about
 from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.discovery import rivals
 from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_notices, with_mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan, without_object_masks
 from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
 from fedward_imaging.datasets.discovery.masks import is_label_file, is_modality
 from fedward_imaging.datasets.discovery.pairing import find_partners
-from fedward_imaging.datasets.discovery.suggestions import Link, Suggestions
+from fedward_imaging.datasets.discovery.suggestions import WRITE_TABLE, Link, Suggestions
 from fedward_imaging.datasets.discovery.unlabelled import (
     chosen_scans,
     group_scans,
@@ -34,7 +36,7 @@ from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.notices import NoticeCode
 
-_SEVERAL_SCANS = "a mask is named after several scans"
+_OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,16 +70,16 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     """Return the scans with the masks that are named after them; None if there are none.
 
     Raises:
-        UndescribedError: a scan has several masks, a mask has several scans, or the scans are of several modalities.
+        UndescribedError: another reading fits too, or the scans are of several modalities.
     """
-    pairing = _first_pairing(root, without_object_masks(image_files(files)), description)
+    images = without_object_masks(image_files(files))
+    pairing = _first_pairing(root, images, description)
+    _refuse_task_numbers(images, pairing)
     if pairing is None:
         return None
     suggestions = Suggestions(description, files)
-    pairing = _without_overlays(root, pairing, suggestions)
+    pairing = _unrivalled(root, pairing, suggestions)
     links = pairing.links
-    if cause := _why_unclear(root, pairing, description):
-        raise UndescribedError(cause, lambda: suggestions.for_links(links))
     if not description.scan_names and (kinds := _modalities(root, links)):
         cause = "the scans are named after several modalities, which must not be mixed as the cases of one channel"
         raise UndescribedError(cause, lambda: suggestions.for_scans(kinds))
@@ -165,38 +167,40 @@ def _beside_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequ
     return {index for kind in kinds if not drawn.keys().isdisjoint(kind) for index in kind}
 
 
-def _without_overlays(root: Path, pairing: _Pairing, suggestions: Suggestions) -> _Pairing:
-    """An image that is named after its mask, as label_viz is after label, may show the answer. Look for another."""
+def _refuse_task_numbers(images: Sequence[Path], pairing: _Pairing | None) -> None:
+    """Label Studio numbers its tasks in the order of upload, so the task 3 need not be the picture 3."""
+    masks = [mask for scan, mask in pairing.links if "task" not in scan.name.lower()] if pairing else images
+    if any(_OF_LABEL_STUDIO.match(path.name) for path in masks):
+        cause = "the masks are named after tasks of Label Studio, whose numbers are not those of the pictures"
+        advice = "look up each task's picture in Label Studio's JSON or CSV export. Then "
+        raise UndescribedError(cause, lambda: [WRITE_TABLE], advice)
+
+
+def _unrivalled(root: Path, pairing: _Pairing, suggestions: Suggestions) -> _Pairing:
+    """Return the only reading. Conventionally named scans replace images that are named after the masks."""
+    description = suggestions.description
+    masks = pairing.masks
     links = pairing.links
-    if not all(set(path_words(root, mask)[1]) < set(path_words(root, scan.files[0])[1]) for scan, mask in links):
-        return pairing
-    labelled = _beside_labelled(root, pairing.scans, pairing.drawn)
-    others = [path for index, scan in enumerate(pairing.scans) if index not in labelled for path in scan.files]
-    rival = _best_pairing(root, others, pairing.masks, suggestions.description) if others else None
-    if rival is None or not rival.partners.keys() >= pairing.partners.keys():
-        return pairing
-    are_named, are_rivals_named = (
-        all(is_named_scan(root, scan.files[0]) for scan, _ in each.links) for each in (pairing, rival)
-    )
-    if are_named != are_rivals_named:
-        return pairing if are_named else rival
-    raise UndescribedError(_SEVERAL_SCANS, lambda: suggestions.for_links(rival.links + links))
+    linked = {path for scan, _ in links for path in scan.files}
+    left_out = [path for scan in pairing.scans for path in scan.files if path not in linked]
+    others = rivals.other_scans(root, links, left_out, lambda some: _best_pairing(root, some, masks, description).links)
+    if any(rivals.are_named_scans(root, each) for each in others) and rivals.are_named_after_masks(root, links):
+        named = [path for path in left_out if is_named_scan(root, path)]
+        return _unrivalled(root, _best_pairing(root, named, masks, description), suggestions)
+    if cause := rivals.SEVERAL_SCANS if others else _why_unclear(root, pairing, description):
+        raise UndescribedError(
+            cause, lambda: suggestions.for_links([link for each in (*others, links) for link in each])
+        )
+    if not description.mask_names and (kinds := rivals.mixed_masks(root, links)):
+        raise UndescribedError(rivals.MIXED_MASKS, lambda: suggestions.for_mixed_masks(kinds))
+    return pairing
 
 
 def _why_unclear(root: Path, pairing: _Pairing, description: Description) -> str | None:
-    """Several masks may be organs or observers, unless a few scans have a numbered further lesion."""
-
-    def are_numbered(masks: Sequence[Path]) -> bool:
-        first, *others = sorted((path_words(root, path)[1] for path in masks), key=len)
-        return all(words and words[:-1] == first and words[-1].isdecimal() for words in others)
-
     if any(len(found) > 1 for found in pairing.partners.values()):
-        return _SEVERAL_SCANS
-    drawn = pairing.drawn
-    several = [masks for masks in drawn.values() if len(masks) > 1]
-    if any(description.mask_names) or (2 * len(several) <= len(drawn) and all(map(are_numbered, several))):
-        return None
-    return "scans have several masks, which may be those of several labels, observers or objects"
+        return rivals.SEVERAL_SCANS
+    are_joined = not any(description.mask_names) and rivals.joins_masks(root, list(pairing.drawn.values()))
+    return rivals.SEVERAL_MASKS if are_joined else None
 
 
 def _modalities(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:

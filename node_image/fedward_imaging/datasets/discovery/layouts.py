@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from fedward_imaging.datasets.cases import (
     LISTED_FORMATS,
@@ -23,6 +26,7 @@ from fedward_imaging.datasets.description import (
     Description,
     find_description,
     invalid,
+    parse_description,
 )
 from fedward_imaging.datasets.discovery.automatic_labels import automatic_label_notices
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS, RELEASES, find_brats
@@ -30,7 +34,7 @@ from fedward_imaging.datasets.discovery.listed import find_listed
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, find_masks, has_layers
 from fedward_imaging.datasets.files import image_files, versions, walk
 from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
-from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets.refusals import Choice, UndescribedError
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.splits.patients import group_cases
@@ -40,6 +44,7 @@ from fedward_imaging.datasets.splits.split_files import SPLIT, with_test_scans
 from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks, with_unread_lists
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
+from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -73,11 +78,34 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
         RefusedError: DATASET_EMPTY, DATASET_UNREADABLE, DATASET_FORMAT_UNKNOWN with what was found instead, or
             MALFORMED for a split that cannot be followed.
     """
-    from fedward_imaging.datasets.legend.resolve import with_legend  # layouts are imported without image libraries
-
     files, unopened = walk(root)
     # Converted data sets below a BraTS release do not describe it.
     description = find_description(root, [path for path in files if wanted not in RELEASES or path.parent == root])
+    try:
+        folder = _labelled(root, description, files, wanted)
+    except UndescribedError as refused:
+        refused.narrow(partial(_usable_choices, root, description, files))
+        raise
+    folder = with_test_scans(replace(folder, unopened=unopened), description)
+    return _with_patients_and_split(folder, description, files)
+
+
+def _usable_choices(root: Path, description: Description, files: list[Path], choices: Iterable[Choice]) -> list[Choice]:
+    from fedward_imaging.datasets.discovery.trials import usable_choices  # layouts are imported without image libraries
+
+    others = [path for path in files if not ending_of(path.name)]
+
+    def find(fields: Mapping[str, Any], sample: Sequence[Path]) -> Folder:
+        described = parse_description(description.folder, {**description.document, **fields})
+        return _labelled(root, described, [*sample, *others], "auto")
+
+    return usable_choices(choices, find)
+
+
+def _labelled(root: Path, description: Description, files: list[Path], wanted: str) -> Folder:
+    """Return the cases with their labels, before patients and splits are set."""
+    from fedward_imaging.datasets.legend.resolve import with_legend  # layouts are imported without image libraries
+
     folder = _detect_with_pairs(root, description, files, wanted)
     if folder is None or not folder.cases:
         raise _nothing_found(root, files, wanted)
@@ -86,7 +114,6 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     folder = replace(
         folder,
         cases=tuple(sorted(folder.cases, key=lambda case: case.name)),
-        unopened=unopened,
         undrawn=_undrawn(description, folder.labels),
         label_values=painting_order(folder.labels, class_order),
         declares_order=bool(class_order),
@@ -102,8 +129,7 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     if description.skips_slices:
         folder = replace(folder, cases=tuple(replace(case, skips_slices=True) for case in folder.cases))
         folder = folder.with_source("slices", "those without any label count as not drawn")
-    folder = with_test_scans(folder, description)
-    return _with_patients_and_split(folder, description, files)
+    return folder
 
 
 def _with_patients_and_split(folder: Folder, description: Description, files: list[Path]) -> Folder:

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from fedward_imaging.datasets.cases import Unused
+from fedward_imaging.datasets.discovery.case_list import CaseList
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 
@@ -45,6 +47,19 @@ def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:
     paired = find_partners(root, scans, masks).keys()
     left_out = {path for kind in kinds if 2 * sum(path in paired for path in kind) >= len(kind) for path in kind}
     return [path for path in images if path not in left_out]
+
+
+def without_other_masks(root: Path, found: CaseList) -> CaseList:
+    """Leave out the masks that fit the pattern of the scans, as 1_b.png fits {case}.png beside {case}_a.png."""
+    scans = [case.files[0] for case in found.cases]
+    labelled = {case.files[0] for case in found.cases if case.label or case.masks}
+    if len(labelled) == len(scans):
+        return found
+    masks = set(scans).difference(without_masks(root, scans))
+    if not masks.isdisjoint(labelled):  # these scans only look like masks
+        return found
+    cases = tuple(case for case in found.cases if case.files[0] not in masks)
+    return replace(found, cases=cases, unused={**found.unused, **dict.fromkeys(masks, Unused.MASK)})
 
 
 def _vocabulary(names: Iterable[Words]) -> set[str]:

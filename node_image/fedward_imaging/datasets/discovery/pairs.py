@@ -2,27 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations
+from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations, describe_unread
 from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels
 from fedward_imaging.datasets.description import Description, invalid, parse_description
-from fedward_imaging.datasets.discovery.case_list import CaseList
-from fedward_imaging.datasets.discovery.case_tables import linking_tables, tabled_cases
+from fedward_imaging.datasets.discovery import rivals
+from fedward_imaging.datasets.discovery.case_list import CaseList, mask_files
+from fedward_imaging.datasets.discovery.case_tables import MASK_LABEL, linking_tables, tabled_cases
 from fedward_imaging.datasets.discovery.conventions import is_named_mask
 from fedward_imaging.datasets.discovery.described import described_cases, nothing_fits, without_unlabelled_splits
 from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
 from fedward_imaging.datasets.discovery.mask_content import content_of, evenly
 from fedward_imaging.datasets.discovery.masks import with_named_labels
-from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns
+from fedward_imaging.datasets.discovery.pairing import without_other_masks
 from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tables
 from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.path_patterns import LABEL
 from fedward_imaging.datasets.refusals import Choice, ExplainedError, UndescribedError
 from fedward_imaging.io.formats import SEGMENTS, ending_of
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -50,6 +52,8 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
         if found.tables:
             raise invalid('has a "caseTable" that names no mask of the folder', "give their paths from the table")
         raise nothing_fits("maskPath", description, files)
+    if description.scan_paths:
+        found = without_other_masks(root, found)
     found = without_unlabelled_splits(found)
     cases = tuple(_with_missing_mask(replace(case, classes={}), description) for case in found.cases)
     folder = replace(found.as_folder(PAIRS_FORMAT, root), cases=cases, labels=_labels(description))
@@ -75,6 +79,8 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
         if has_masks:
             return UndescribedError(annotations, Suggestions(description, files).for_unpaired, f"{IMPORT_REMEDY}, or ")
         return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, annotations, annotations, IMPORT_REMEDY)
+    if not has_masks and (unread := describe_unread(files)):
+        return unread
     if not images:
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, advice)
     if has_masks:
@@ -112,10 +118,29 @@ def _proposed(root: Path, description: Description, files: Sequence[Path]) -> Ca
     is_plain = len(choices) == 1 and "maskColumn" not in choices[0].fields
     by_name = [case for case in guessed.cases if case.is_labelled] if guessed else []
     if tabled and is_plain and len(tabled[0].cases) >= len(by_name):
+        _refuse_joined_rows(root, tabled[0], choices[0], Suggestions(description, files))
         return tabled[0]
-    if fields := checked_patterns(description.folder, by_name, files):
-        choices.append(Choice("the masks that are named after the scans", fields, len(by_name)))
+    choices += Suggestions(description, files).for_cases("the masks that are named after the scans", by_name)
     raise UndescribedError("a table seems to give each scan its mask", lambda: choices)
+
+
+def _refuse_joined_rows(root: Path, found: CaseList, table: Choice, suggestions: Suggestions) -> None:
+    """Ask about a table that joins masks, as about the same files without a table."""
+    volumes = [volume for case in found.cases for volume in (case.label, *case.masks.values()) if volume]
+    if not (found.telling_columns or rivals.joins_masks(root, [(each.path, *each.further) for each in volumes])):
+        return
+
+    def suggest() -> Iterator[Choice]:
+        # Patterns would lose what else the table gives.
+        if not any(case.patient or case.side or case.masks for case in found.cases):
+            links = [(case, path) for case in found.cases for _, path in mask_files(case)]
+            yield from (each for each in suggestions.for_links(links) if each.cases)
+        differing = f' although they differ in the column "{listed(found.telling_columns)}"'
+        meaning = f"{table.meaning}, with those of a scan joined{differing if found.telling_columns else ''}"
+        yield replace(table, meaning=meaning, cases=len(found.cases))
+
+    advice = f'in the table of cases, name the column of labels "{MASK_LABEL}" or keep the rows of one observer, or '
+    raise UndescribedError(rivals.SEVERAL_MASKS, suggest, advice)
 
 
 def _links(found: CaseList) -> set[tuple[Path, Path]]:

@@ -43,14 +43,33 @@ def checked_patterns(base: Path, cases: Sequence[Case], files: Sequence[Path]) -
     wanted = {frozenset(case.files) for case in cases}
     has_masks = any(case.label or case.masks for case in cases)
     for groups in _groupings(base, cases):
-        fields = _fields(base, cases, groups)
-        try:
-            found = described_cases(parse_description(base, fields), files).cases
-        except RefusedError:
-            continue
-        if wanted == {frozenset(case.files) for case in found if case.label or case.masks or not has_masks}:
-            return fields
+        fitting = []
+        for spells_affixes in (False, True):
+            fields = _fields(base, cases, groups, spells_affixes=spells_affixes)
+            try:
+                found = described_cases(parse_description(base, fields), files).cases
+            except RefusedError:
+                continue
+            if wanted == {frozenset(case.files) for case in found if case.label or case.masks or not has_masks}:
+                if len(found) == len(wanted):
+                    return fields
+                # A scan that only lacks its mask must stay in sight, unlike 1_scan_overlay beside 1_scan.
+                derived = _count_derived(found, cases)
+                fitting.append((derived, fields))
+        if fitting:
+            return min(fitting, key=lambda each: each[0])[1]
     return {}
+
+
+def _count_derived(found: Sequence[Case], wanted: Sequence[Case]) -> int:
+    """Count the scans whose names add words to that of a wanted scan beside them."""
+    stems = {case.files[0].with_name(stem_of(case.files[0].name)) for case in wanted}
+
+    def is_derived(path: Path) -> bool:
+        stem = stem_of(path.name)
+        return any(path.parent / stem[: cut.start()] in stems for cut in re.finditer(r"[\W_]", stem))
+
+    return sum(is_derived(case.files[0]) for case in found)
 
 
 def rough_pattern(base: Path, paths: Sequence[Path]) -> str:
@@ -74,14 +93,16 @@ def _groupings(base: Path, cases: Sequence[Case]) -> Iterator[list[list[int]]]:
             yield list(groups.values())
 
 
-def _fields(base: Path, cases: Sequence[Case], groups: Sequence[Sequence[int]]) -> dict[str, Any]:
+def _fields(
+    base: Path, cases: Sequence[Case], groups: Sequence[Sequence[int]], *, spells_affixes: bool
+) -> dict[str, Any]:
     splits = splits_of_folders(base, cases)
     patterns: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     for group in groups:
         members = {position: cases[position] for position in group}
         files = _files(members)
         columns = {kind: _columns(base, paths) for kind, paths in files.items()}
-        variables = _variables(members, list(columns.values()), splits)
+        variables = _variables(members, list(columns.values()), splits, spells_affixes=spells_affixes)
         for (key, name, depth), (*folders, stems) in columns.items():
             texts = [_split_text(column, splits) or _text(column, variables) for column in folders]
             endings = {ending_of(path.name) for _, path in files[key, name, depth]}
@@ -116,7 +137,7 @@ def _columns(base: Path, files: Sequence[tuple[int, Path]]) -> list[_Column]:
 
 
 def _variables(
-    cases: Mapping[int, Case], kinds: Sequence[Sequence[_Column]], splits: Sequence[str | None]
+    cases: Mapping[int, Case], kinds: Sequence[Sequence[_Column]], splits: Sequence[str | None], *, spells_affixes: bool
 ) -> dict[str, _Variable]:
     """Find the folders of patients and classes, and then as many shared parts of the paths as tell the cases apart."""
     variables: dict[str, _Variable] = {}
@@ -134,7 +155,8 @@ def _variables(
 
     parts = (dict(part) for columns in kinds[:2] for column in reversed(columns) for part in _varying_parts(column))
     candidates = [part for part in parts if len(part) == len(cases) and part not in variables.values()]
-    candidates.sort(key=lambda each: (-len(set(each.values())), -sum(map(len, each.values()))))
+    candidates.sort(key=lambda each: sum(map(len, each.values())), reverse=not spells_affixes)
+    candidates.sort(key=lambda each: -len(set(each.values())))
     chosen = list(filter(is_shared, variables.values()))
     names = [CASE, *GROUPS]
     for candidate in candidates:

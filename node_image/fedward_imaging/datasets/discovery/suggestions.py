@@ -11,16 +11,17 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.description import Description, parse_description
 from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL, with_mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan
-from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
+from fedward_imaging.datasets.discovery.described import described_cases, without_unlabelled_splits
+from fedward_imaging.datasets.discovery.mask_content import evenly, kinds_of, mask_kinds
 from fedward_imaging.datasets.discovery.masks import is_modality
-from fedward_imaging.datasets.discovery.pairing import find_partners
+from fedward_imaging.datasets.discovery.pairing import find_partners, without_other_masks
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns, rough_pattern
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.refusals import Choice
-from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
+from fedward_imaging.datasets.splits.patient_folders import are_collections, folders_at, grouping_folders, joining_level
 from fedward_imaging.datasets.words import Words, path_words, pieces_of, relative_path
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.channels import channel_name
@@ -28,6 +29,10 @@ from fedward_protocol.datasets.channels import channel_name
 Link = tuple[Case, Path]
 """A scan, and a mask that may belong to it."""
 
+WRITE_TABLE = Choice('a table that you write, with the columns "image" and "mask"', {"caseTable": "cases.csv"})
+
+_LABEL_EACH = "a label for each kind of mask"
+_TRIED_CASES = 3
 _MOST_KINDS = 4
 """Of scans or of masks, that are offered one by one."""
 
@@ -61,7 +66,17 @@ class Suggestions:
                 images[scan.files[0]][name] = Volume(other)
         links = [(replace(scan, images=images[scan.files[0]]), mask) for scan, mask in first if images[scan.files[0]]]
         if any(len(scan.images) > 1 for scan, _ in links):
-            yield from self._for_masks("all scans as channels, if they lie on one grid", links)
+            yield from self._for_masks("all scans as channels", links)
+
+    def for_mixed_masks(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
+        """Yield the descriptions for scans that each have a mask of one of several kinds."""
+        for name, own in islice(kinds.items(), _MOST_KINDS):
+            yield from self._choice([f'only the masks "{name}"'], {"": own})
+        yield from (each for each in self._choice([_LABEL_EACH], kinds) if "missingMasks" in each.fields)
+        links = list(chain.from_iterable(kinds.values()))
+        yield from list(self._choice(["all masks, if they show the same and are equally reliable"], {"": links})) or [
+            WRITE_TABLE
+        ]
 
     def for_unpaired(self) -> Iterator[Choice]:
         """Yield descriptions for a folder in which no mask was found to be named after a scan."""
@@ -89,15 +104,15 @@ class Suggestions:
             yield from self._choice([about_scans or "each scan with its mask"], {"": links})
             return
         kinds = self._kinds(links, [(mask, scan.files[0]) for scan, mask in links])
+        kinds = self._named_after_folders(kinds)
         do_kinds_recur = 2 * len(kinds) <= len(links)
         if do_kinds_recur and len(kinds) > 1:
             for name, own in islice(kinds.items(), _MOST_KINDS):
                 yield from self._choice([about_scans, f'only the masks "{name}"'], {"": own})
-            yield from self._choice([about_scans, "a label for each kind of mask"], kinds)
+            yield from self._choice([about_scans, _LABEL_EACH], kinds)
         yield from self._choice([about_scans, "all masks of a scan joined into one"], {"": links})
 
     def _choice(self, meaning: Sequence[str], by_label: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
-        base = self.description.folder
         scans = {}
         masks = defaultdict(list)
         for label, links in by_label.items():
@@ -105,14 +120,48 @@ class Suggestions:
                 scans[scan.image_files] = scan
                 masks[scan.image_files].append((label, mask))
         cases = [with_mask_files(scan, masks[key]) for key, scan in scans.items()]
-        patients = grouping_folders(base, cases)
-        if patients and not are_collections(set(filter(None, patients))):
-            cases = [replace(case, patient=patient) for case, patient in zip(cases, patients, strict=True)]
+        incomplete = sum(0 < len(case.masks) < len(by_label) for case in cases)
+        for about_patients, grouped in self._with_patients(cases):
+            for choice in self.for_cases(", ".join(filter(None, [*meaning, about_patients])), grouped):
+                if not incomplete:
+                    yield choice
+                else:
+                    yield replace(choice, meaning=f"{choice.meaning}, with {incomplete} cases unusable that lack one")
+                    as_empty = f"{choice.meaning}, if a scan without one of these masks does not show that label"
+                    yield replace(choice, meaning=as_empty, fields={**choice.fields, "missingMasks": "empty"})
+
+    def for_cases(self, meaning: str, cases: Sequence[Case]) -> Iterator[Choice]:
+        """Yield the patterns that give these cases, if there are any."""
+        base = self.description.folder
         if fields := checked_patterns(base, cases, self.files):
-            yield Choice(", ".join(filter(None, meaning)), fields, len(cases))
-            if any(0 < len(case.masks) < len(by_label) for case in cases):
-                as_empty = "the same, if a scan without one of these masks does not show that label"
-                yield Choice(as_empty, fields | {"missingMasks": "empty"}, len(cases))
+            found = described_cases(parse_description(base, fields), self.files)
+            unlabelled = len(without_unlabelled_splits(without_other_masks(base, found)).cases) - len(cases)
+            most = max(len(case.images) + len(case.masks) for case in cases)
+            complete = [case for case in cases if len(case.images) + len(case.masks) == most]
+            sample = tuple(path for case in evenly(complete, _TRIED_CASES) for path in case.files)
+            yield Choice(meaning, fields, len(cases), unlabelled, sample)
+
+    def _with_patients(self, cases: Sequence[Case]) -> Iterator[tuple[str, Sequence[Case]]]:
+        """Yield the cases with each level of folders that may be the patients, the outer one first."""
+        base = self.description.folder
+        inner = grouping_folders(base, cases)
+        level = joining_level(base, cases, [name or "" for name in inner]) if inner else None
+        outer = folders_at(base, cases, level) if level else []
+        levels = [outer, inner] if len(set(outer)) < len(set(inner)) else [inner]
+        levels = [names for names in levels if names and not are_collections(set(filter(None, names)))]
+        for names in levels:
+            about = f"if {next(filter(None, names))} is one patient" if len(levels) > 1 else ""
+            yield about, [replace(case, patient=name) for case, name in zip(cases, names, strict=True)]
+        if not levels:
+            yield "", cases
+
+    def _named_after_folders(self, kinds: dict[str, list[Link]]) -> dict[str, list[Link]]:
+        """Shorten 1_haemorrhages_he to haemorrhages, if the words of their folders tell all kinds of masks apart."""
+        plain = {}
+        for name, links in kinds.items():
+            folders, _ = path_words(self.description.folder, links[0][1])
+            plain["_".join(word for word in name.split("_") if word in folders and not word.isdecimal())] = links
+        return plain if len(plain) == len(kinds) and all(plain) else kinds
 
     def _to_correct(self, scans: Sequence[Path], masks: Sequence[Path]) -> Iterator[Choice]:
         base = self.description.folder
@@ -123,7 +172,7 @@ class Suggestions:
         mask_path = pattern(masks) if masks else "masks/{case}" + ending_of(scans[0].name)
         meaning = "a first guess for you to correct, in which {case} must be the same text for a scan and its mask"
         yield Choice(meaning, {"scanPath": pattern(scans), "maskPath": mask_path})
-        yield Choice('or write a table with the columns "image" and "mask"', {"caseTable": "cases.csv"})
+        yield WRITE_TABLE
 
     def _kinds(self, links: Sequence[Link], pairs: Sequence[tuple[Path, Path]]) -> dict[str, list[Link]]:
         """Group links by the words that only the first file of each pair has, with the largest group first."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Folder, Legend, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered, read_declared
-from fedward_imaging.datasets.legend.inference import infer, infer_colours, palette_pairs
+from fedward_imaging.datasets.legend.inference import Reading, infer, infer_colours, palette_pairs
 from fedward_imaging.datasets.legend.summaries import FEWEST_FILES, Summary, spread, summarise
 from fedward_imaging.datasets.legend.tool_files import (
     COLOUR_LISTS,
@@ -19,6 +19,7 @@ from fedward_imaging.datasets.legend.tool_files import (
     nearest_files,
     read_colours,
     read_names,
+    value_lists,
 )
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.pictures import may_have_colours
@@ -56,6 +57,8 @@ def with_legend(folder: Folder, description: Description, files: Sequence[Path])
         paths += [path for case in folder.cases if case.label for path in case.label.further]
     summaries = summarise(paths)
     reading = infer(summaries.values())
+    if named := _by_value_lists(folder, reading, summaries, value_lists(paths, files)):
+        return named
     notices = reading.notices + _palette_notices(folder, summaries, reading.legend)
     return _for_all(replace(folder, labels=reading.labels, notices=folder.notices + notices), reading.legend)
 
@@ -83,6 +86,33 @@ def _by_colour_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path
     lists = {source: read_colours(source) for source in dict.fromkeys(sources.values())}
     summaries = {path: each.in_colour() for path, each in summarise(list(sources), FEWEST_FILES).items()}
     return _by_lists(folder, sources, lists, are_colours=True) if _fit(summaries, sources, lists) else None
+
+
+def _by_value_lists(
+    folder: Folder, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
+) -> Folder | None:
+    """Name the values that are drawn. Such a list often serves many studies, so its other labels are left out."""
+    drawn = {value for each in summaries.values() for value in each.drawn}
+    entries = sorted({(value, name) for own in lists.values() for value, name in own.items() if value in drawn})
+    names = dict(entries)
+    if not names or reading.legend.colours or BACKGROUND in map(label_name, names.values()):
+        return None
+    if len({(value, label_name(name)) for value, name in entries}) > len(names):
+        raise invalid(
+            'lacks "labels", and the folder\'s lists of labels disagree', "number all masks alike, and keep one list"
+        )
+    unnamed = {value for each in summaries.values() for value in each.areas} - {0, *names}
+    if unnamed and (reading.legend.joins_objects or len(reading.labels) == 1):
+        return None
+    names |= {value: f"label_{value}" for value in sorted(unnamed)}
+    spellings = {label_name(name): name for name in numbered(names.values())}
+    labels: dict[str, frozenset[int]] = defaultdict(frozenset)
+    for value, name in sorted(names.items()):
+        labels[spellings[label_name(name)]] |= {value}
+    named = Reading(dict(labels), Legend(source=min(lists)))
+    notices = tuple(replace(each, setting=named.line) for each in reading.notices if unnamed)
+    notices += _palette_notices(folder, summaries, Legend())
+    return _for_all(replace(folder, labels=named.labels, notices=folder.notices + notices), named.legend)
 
 
 def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]]) -> bool:

@@ -1,9 +1,12 @@
-"""Read the files in which LabelMe and CVAT name the labels of the masks that they export."""
+"""Read the files in which LabelMe, CVAT, ITK-SNAP and Roboflow name the labels of the masks that they export."""
 
 from __future__ import annotations
 
+import csv
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from fedward_imaging.datasets.json_files import read_text
@@ -19,6 +22,12 @@ COLOUR_LISTS = ("labelmap.txt",)
 """CVAT's: NAME:RED,GREEN,BLUE:PARTS:ACTIONS on each line."""
 
 _COLOUR_LINE = re.compile(r"(.+?)\s*:\s*(\d{1,3})\s*,\s*(\d{1,3})\s*,\s*(\d{1,3})\s*(:.*)?")
+_ROBOFLOW_LIST = "_classes.csv"
+_SNAP_ENDINGS = (".txt", ".label", ".labels")
+_SNAP_LINE = re.compile(r'(\d{1,5})(?:\s+[\d.]+){6}\s+"(.*)".*')
+"""The value, the colour, three settings of the display, and the name."""
+_MOST_TEXTS = 16
+"""A folder with more text files has one for each case, and those with a number are not searched."""
 
 
 def nearest_files(masks: Iterable[Path], files: Iterable[Path], names: Collection[str]) -> dict[Path, Path]:
@@ -60,6 +69,34 @@ def read_colours(path: Path) -> dict[int, str]:
             remedy = "give each label its own, and export again"
             raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return {0: BACKGROUND} | names
+
+
+def value_lists(masks: Iterable[Path], files: Iterable[Path]) -> dict[Path, dict[int, str]]:
+    """Return the names by value in each list of ITK-SNAP or Roboflow that lies in or above the folder of a mask."""
+    places = {parent for folder in {mask.parent for mask in masks} for parent in (folder, *folder.parents)}
+    near = [path for path in files if path.name.lower().endswith((*_SNAP_ENDINGS, _ROBOFLOW_LIST))]
+    counts = Counter(path.parent for path in near)
+    lists = {}
+    for path in near:
+        if path.parent in places and (counts[path.parent] <= _MOST_TEXTS or not any(map(str.isdecimal, path.stem))):
+            with suppress(RefusedError, csv.Error):  # nothing shows that it lists labels
+                lines = [line for line in _lines(path).values() if not line.startswith("#")]
+                lists[path] = _roboflow_names(lines) if path.suffix.lower() == ".csv" else _snap_names(lines)
+    return {path: names for path, names in lists.items() if names}
+
+
+def _snap_names(lines: list[str]) -> dict[int, str]:
+    """ITK-SNAP calls a label that nobody has named "Label 3"."""
+    matches = list(map(_SNAP_LINE.fullmatch, lines))
+    names = {int(each[1]): each[2].strip() for each in matches if each} if all(matches) else {}
+    return {value: name for value, name in names.items() if value and name not in ("", f"Label {value}")}
+
+
+def _roboflow_names(lines: list[str]) -> dict[int, str]:
+    header = re.match(r'"?pixel value"?\s*?([,;\t])', lines[0], re.IGNORECASE) if lines else None
+    rows = csv.reader(lines[1:], delimiter=header[1], skipinitialspace=True) if header else ()
+    names = {int(row[0]): row[1].strip() for row in rows if len(row) > 1 and re.fullmatch(r"\d{1,5}\s*", row[0])}
+    return {value: name for value, name in names.items() if value and name}
 
 
 def _lines(path: Path) -> dict[int, str]:

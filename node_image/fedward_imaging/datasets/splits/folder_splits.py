@@ -43,7 +43,8 @@ def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice
         suspects if len(_of_labelled(cases, splits)) > 1 else [],
         NoticeCode.SPLIT_NOT_APPLIED,
         "cases may be trained on, although their folder or file is named like a validation or test split",
-        'To hold them out, list them so in the data set\'s split, or write {split} for that name in "scanPath".',
+        'To hold them out, list them under "test" or "validation" in dataset.json, or write {split} for that name '
+        'in "scanPath" and "maskPath".',
     )
 
 

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from fedward_imaging.datasets.cases import VALIDATION, Checked, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.splits.patients import is_about_folders, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
-from fedward_imaging.datasets.splits.split import split_cases
+from fedward_imaging.datasets.splits.split import declared_splits, split_cases
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 
@@ -102,11 +102,12 @@ def _copy_notices(checked: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
 
 def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:
     splits = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
+    placed = zip(checked, splits, declared_splits(folder, data), strict=True)
     notices = notice_about(
-        [each.case.name for each, split in zip(checked, splits, strict=True) if each.is_usable and not split],
+        [each.case.name for each, split, declared in placed if each.is_usable and not split and declared != TEST],
         NoticeCode.CASES_LEFT_OUT,
         "cases are not used: the data set's split leaves them out, or holds out their patient",
-        "Unless they are test cases, correct the split.",
+        "If they are test cases, list them as such. Otherwise correct the split.",
     )
     if VALIDATION not in splits:
         message = "no usable case is held out, so this site cannot score the model"

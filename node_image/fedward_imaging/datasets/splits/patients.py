@@ -22,6 +22,8 @@ from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
+_ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
+"""Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
 _REMEDY = (
     'Scores would then be too high. Declare the patients in dataset.json: {"patientPattern": "^(P[0-9]+)"} '
     "groups cases by a leading P and number. See docs/how-to/data.md#patients."
@@ -55,7 +57,7 @@ def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
     Letter case and spaces do not tell patients apart.
     """
     matched = [_match(pattern or _BRATS_OR_BIDS, case.name) for case in cases]
-    patients = [case.patient or match or normal_name(case.name) for case, match in zip(cases, matched, strict=True)]
+    patients = [case.patient or match or _original(case.name) for case, match in zip(cases, matched, strict=True)]
     for links in (matched, [case.patient or match for case, match in zip(cases, matched, strict=True)]):
         patients = _join(patients, [link and caseless(link) for link in links])
     return patients
@@ -91,6 +93,8 @@ def patient_sources(folder: Folder, data: Data) -> list[str]:
         sources.append("data.patientPattern")
     elif any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
         sources.append("the BraTS or BIDS names")
+    if any(not case.patient and _match(_ROBOFLOW, case.name) for case in folder.cases):
+        sources.append("Roboflow's names, so each original picture counts as one")
     return sources
 
 
@@ -119,7 +123,10 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
     names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))
     message = "cases may belong to one patient and end up in different splits"
-    return notice_about(suspected_visits(names), NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
+    originals = {name: _match(_ROBOFLOW, name) or name for name in names}
+    suspects = set(suspected_visits(sorted(set(originals.values()))))
+    names = [name for name in names if originals[name] in suspects]
+    return notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
 
 
 def _counting_classes(cases: Sequence[Case]) -> set[str]:
@@ -167,6 +174,10 @@ def _spelling_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notic
     message = "patients differ only in leading zeros, separators or accents, and count as different people"
     remedy = 'If they are one person, give their cases one spelling under "patients" in dataset.json.'
     return notice_about(suspects, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)
+
+
+def _original(name: str) -> str:
+    return _match(_ROBOFLOW, name) or normal_name(name)
 
 
 def _match(pattern: str, name: str) -> str | None:

@@ -1,0 +1,138 @@
+"""Find the other readings that fit a list of cases. Unless dataset.json declares the list, any of them stops it.
+
+The rule looks only at the list and at the files that it leaves out, whatever words their names have. A list has a rival
+if other scans fit its masks, if it joins several masks of a scan, or if its masks are of kinds that its scans are not.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
+from fedward_imaging.datasets.discovery.mask_content import evenly
+from fedward_imaging.datasets.discovery.suggestions import Link
+from fedward_imaging.datasets.splits.patient_folders import are_named_patients, are_parts
+from fedward_imaging.datasets.splits.split_names import folder_split, split_of_text
+from fedward_imaging.datasets.words import Words, folders_of, path_words, pieces_of
+from fedward_imaging.io.formats import ending_of
+from fedward_imaging.io.reading import read_grid
+
+SEVERAL_SCANS = "a mask is named after several scans"
+SEVERAL_MASKS = "scans have several masks, which may be those of several labels, observers or objects"
+MIXED_MASKS = "the masks differ in folders or words that their scans lack, so some may be drafts or show another label"
+
+_MOST_KINDS = 8
+"""More kinds of masks are rather patients or dates."""
+_SAMPLE = 3
+
+
+def other_scans(
+    root: Path, links: Sequence[Link], left_out: Sequence[Path], pair: Callable[[Sequence[Path]], list[Link]]
+) -> list[list[Link]]:
+    """Return the links of each set of unused images that fits most masks too.
+
+    Args:
+        root: the data set's folder.
+        links: the scans of the list, with their masks.
+        left_out: the images that are neither.
+        pair: links some images to these masks.
+    """
+    if not left_out or are_named_scans(root, links):
+        return []
+    chosen = {mask: scan.files[0] for scan, mask in links}
+    rivals = []
+    for images in _alike(root, left_out, links):
+        found = [(scan, mask) for scan, mask in pair(images) if mask in chosen]
+        competing = {mask for scan, mask in found if _competes(root, scan.files[0], chosen[mask], mask)}
+        if 2 * len(competing) > len(chosen) and any(map(_has_size_of_mask, evenly(found, _SAMPLE))):
+            rivals.append(found)
+    return rivals
+
+
+def are_named_scans(root: Path, links: Sequence[Link]) -> bool:
+    """Return whether all scans have a conventional name, which outranks any other."""
+    return all(is_named_scan(root, scan.files[0]) for scan, _ in links)
+
+
+def are_named_after_masks(root: Path, links: Sequence[Link]) -> bool:
+    """Return whether each scan's path extends that of its mask, as an overlay's does."""
+    return all(_words(root, mask) < _words(root, scan.files[0]) for scan, mask in links)
+
+
+def joins_masks(root: Path, masks_by_scan: Sequence[Sequence[Path]]) -> bool:
+    """Return whether scans have several masks, other than a numbered further lesion in a few of them."""
+
+    def are_numbered(masks: Sequence[Path]) -> bool:
+        first, *others = sorted((path_words(root, path)[1] for path in masks), key=len)
+        return all(words and words[:-1] == first and words[-1].isdecimal() for words in others)
+
+    several = [masks for masks in masks_by_scan if len(masks) > 1]
+    return 2 * len(several) > len(masks_by_scan) or not all(map(are_numbered, several))
+
+
+def mixed_masks(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
+    """Group links by the kind of their mask, if scans of one kind have masks of several, as final/ and original/."""
+    of_all = set.intersection(*(_words(root, mask) for _, mask in links))
+    marks = [_marks(root, mask, _words(root, scan.files[0]) | of_all) for scan, mask in links]
+    in_names = Counter(name for _, name in marks)
+    kinds: dict[Words, list[Link]] = defaultdict(list)
+    by_scans = defaultdict(set)
+    for (scan, mask), (folders, name) in zip(links, marks, strict=True):
+        # A remark in a single file's name makes no kind.
+        kind = folders + (name if in_names[name] > 1 else in_names.most_common(1)[0][0])
+        kinds[kind].append((scan, mask))
+        shared = set(folders_of(root, mask)) & set(folders_of(root, scan.files[0]))
+        collection = frozenset(each for each in shared if not any(map(str.isdecimal, each)))
+        by_scans[collection, _marks(root, scan.files[0], _words(root, mask))].add(kind)
+    if len(kinds) > min(_MOST_KINDS, len(links) / 2) or all(len(own) == 1 for own in by_scans.values()):
+        return {}
+    common = set.intersection(*map(set, kinds))
+    named: dict[str, list[Link]] = defaultdict(list)
+    for kind, members in sorted(kinds.items(), key=lambda item: -len(item[1])):
+        named["_".join(word for word in kind if word not in common) or "plain"] += members
+    folders_of_masks = sorted({mask.parent.name for _, mask in links})
+    are_groups = any(are_named_patients(names) or are_parts(names) for names in (list(named), folders_of_masks))
+    differ_in_folders = len({folders for folders, _ in marks}) > 1
+    return {} if len(named) == 1 or (are_groups and differ_in_folders) else named
+
+
+def _words(root: Path, path: Path) -> set[str]:
+    folders, stem = path_words(root, path)
+    return {*folders, *stem}
+
+
+def _marks(root: Path, path: Path, shared: set[str]) -> tuple[Words, Words]:
+    """Return the words of a file's folders and of its name that are not `shared`, and name no split or mask."""
+    known = {piece for word in shared for piece in (word, *pieces_of(word))}
+
+    def own(words: Sequence[str]) -> Words:
+        return tuple(word for word in words if not (word in known or split_of_text(word) or mentions_masks(word)))
+
+    folders, stem = path_words(root, path)
+    return own(folders), own([piece for word in stem for piece in pieces_of(word) if not piece.isdecimal()])
+
+
+def _alike(root: Path, images: Sequence[Path], links: Sequence[Link]) -> Iterator[list[Path]]:
+    """Group images by the recurring words that no mask has, and yield the groups that could cover most cases."""
+    of_masks = {word for _, mask in links for word in _words(root, mask)}
+    half = len({scan.files[0] for scan, _ in links}) / 2
+    words = {path: _words(root, path) - of_masks for path in images}
+    counts = Counter(word for own in words.values() for word in own)
+    groups = defaultdict(list)
+    for path, own in words.items():
+        groups[frozenset(word for word in own if counts[word] > half), ending_of(path.name)].append(path)
+    yield from (group for group in groups.values() if len(group) > half)
+
+
+def _competes(root: Path, image: Path, scan: Path, mask: Path) -> bool:
+    """Another split or class may repeat the numbers: healthy/raw/1 is no rival of sick/raw/1 for the mask sick/gt/1."""
+    if folder_split(folders_of(root, image)) not in (None, folder_split(folders_of(root, mask))):
+        return False
+    return is_named_scan(root, image) or not _words(root, scan) - _words(root, mask) <= _words(root, image)
+
+
+def _has_size_of_mask(link: Link) -> bool:
+    scan, mask = read_grid(link[0].files[0]), read_grid(link[1])
+    return scan is None or mask is None or sorted(scan.shape) == sorted(mask.shape)

@@ -1,0 +1,56 @@
+"""Try each offered description on a few of its cases, with the code that reads them for training."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.refusals import Choice
+from fedward_imaging.datasets.voxels.checks import check_case
+from fedward_imaging.io.reading import read_grid
+from fedward_protocol.reasons import Reason, RefusedError
+
+Find = Callable[[Mapping[str, Any], Sequence[Path]], Folder]
+"""Returns the data set that fields of dataset.json make of some files."""
+
+
+def usable_choices(choices: Iterable[Choice], find: Find) -> list[Choice]:
+    """Leave out the descriptions that give no usable case. If none gives one, the files are at fault, and all stay."""
+    offered = list(choices)
+    usable = [each for choice in offered for each in _tried(choice, find)]
+    return usable or [replace(each, meaning=f"{each.meaning}, once the files are corrected") for each in offered]
+
+
+def _tried(choice: Choice, find: Find) -> Iterator[Choice]:
+    """Yield a choice if it works, as it is or with its channels on the masks' grid."""
+    if not choice.sample:
+        yield choice
+        return
+    try:
+        folder = find(choice.fields, choice.sample)
+    except RefusedError:
+        return
+    reasons = set()
+    for found in folder.cases:
+        case = replace(found, grid_channel=choice.fields.get("resampleTo", ""))
+        problem = check_case(folder, case, folder.channels, lambda _, __: None).problem
+        if problem is None:
+            yield choice
+            return
+        reasons.add(problem.reason)
+    if Reason.AFFINE_MISMATCH in reasons and "resampleTo" not in choice.fields and (channel := _drawn_channel(folder)):
+        meaning = f"{choice.meaning}, resampled if the patient lay still"
+        yield from _tried(replace(choice, meaning=meaning, fields={**choice.fields, "resampleTo": channel}), find)
+
+
+def _drawn_channel(folder: Folder) -> str | None:
+    """Return the one of several channels that has the size of the masks."""
+    case = folder.cases[0]
+    mask = read_grid(case.files[-1])
+    if mask is None or len(case.image_files) < 2:
+        return None
+    grids = {name: read_grid(volume.path) for name, volume in case.images.items()}
+    return next((name for name, grid in grids.items() if grid and sorted(grid.shape) == sorted(mask.shape)), None)
