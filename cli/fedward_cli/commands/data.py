@@ -64,6 +64,9 @@ def import_dicom(
         list[str] | None,
         typer.Option("--target", metavar="COLUMN", help="Import this column of that table. Can be repeated."),
     ] = None,
+    line_width: Annotated[
+        int | None, typer.Option(min=1, max=1000, metavar="PIXELS", help="For annotations: draw lines this wide.")
+    ] = None,
 ) -> None:
     """Turn DICOM or an annotation tool's export into a data set. Exits with 1 if something is not imported.
 
@@ -80,7 +83,9 @@ def import_dicom(
     origin = Origin(source, studies, token_file, ca_file, retries)
     with _progress() as progress:
         folder = None if dry_run else out
-        text, is_complete = run_import(origin, folder, rules, state, workers, progress, labels, targets or ())
+        text, is_complete = run_import(
+            origin, folder, rules, state, workers, progress, labels, targets or (), line_width
+        )
     typer.echo(text)
     if not is_complete:
         raise typer.Exit(FAILED)

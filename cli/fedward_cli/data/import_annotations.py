@@ -13,11 +13,13 @@ from fedward_imaging.importing.annotations.run import import_annotations
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 
 
-def run_annotation_import(export: Export, out: Path | None, progress: Progress) -> tuple[str, bool]:
+def run_annotation_import(
+    export: Export, out: Path | None, progress: Progress, line_width: int | None = None
+) -> tuple[str, bool]:
     """Import, or without `out` only try it. Return the text to print, and whether all went well."""
     report = Report()
     try:
-        import_annotations(export, out, report, progress)
+        import_annotations(export, out, report, progress, line_width)
     except CannotImportError as error:
         raise InputError("\n".join([str(error), *_findings(report)])) from None
     tools = " and ".join(sorted(set(export.annotations.values())))

@@ -49,6 +49,7 @@ def run_import(
     progress: Progress,
     labels: Path | None = None,
     targets: Sequence[str] = (),
+    line_width: int | None = None,
 ) -> tuple[str, bool]:
     """Import, or without `out` draft rules. Return the text to print, and whether all went well."""
     rules = load_rules(rules_file) if rules_file else None
@@ -61,7 +62,9 @@ def run_import(
                 raise InputError("the source has annotations and no DICOM; give it without the options for DICOM")
             from fedward_cli.data.import_annotations import run_annotation_import  # DICOM needs none of its libraries
 
-            return run_annotation_import(export, out, progress)
+            return run_annotation_import(export, out, progress, line_width)
+        if line_width:
+            raise InputError("--line-width is for the export of an annotation tool; import DICOM without it")
         if out is not None:
             check_places(origin.path, out, state)
         table = _table(labels, targets, out)

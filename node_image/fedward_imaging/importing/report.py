@@ -39,7 +39,7 @@ class Report:
         labelled, unlabelled, patients: totals of the data set.
         classes: for each target, the number of cases of each class; "" is unknown.
         state: the folder with the mapping.
-        withdrawn: the number of studies or pictures that were left out because of opt-outs.
+        withdrawn: the number of studies that were left out because of opt-outs.
         automatic: the number of the data set's cases with labels that a program has made.
     """
 

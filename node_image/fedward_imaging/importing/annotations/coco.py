@@ -29,6 +29,7 @@ from fedward_imaging.importing.annotations.shapes import (
 
 _COMPRESSED_RUNS = re.compile("([P-o]{0,6}[0-O])+")
 """pycocotools reads beyond the end of any other text."""
+_HOLE_FILLED = "a polygon lies within others of its object, and is filled; to keep holes, export run lengths"
 _WRONG_RUNS = "the run lengths of a mask do not add up to its size; export the annotations again"
 
 
@@ -88,7 +89,10 @@ def fill_polygons(polygons: Sequence[ArrayLike], size: Size) -> Patch:
         return Patch(np.zeros((0, 0), bool))
     width, height = size
     runs = coco_masks.frPyObjects([points.ravel().tolist() for points in outlines], height, width)
-    return Patch(_decode(coco_masks.merge(runs)))
+    pixels = _decode(coco_masks.merge(runs))
+    areas = [area for each in runs if (area := int(coco_masks.area(each)))]
+    may_have_hole = len(areas) > 1 and sum(areas) - np.count_nonzero(pixels) >= min(areas)
+    return Patch(pixels, note=_HOLE_FILLED if may_have_hole else "")
 
 
 def expand_runs(counts: Sequence[int], lines: int, length: int) -> NDArray[np.bool_]:

@@ -17,6 +17,7 @@ from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.importing.annotations.coco import expand_runs, fill_polygons
 from fedward_imaging.importing.annotations.shapes import (
     BOXES_FILLED,
+    LINES_LEFT_OUT,
     MOST_BYTES,
     AnnotationError,
     Patch,
@@ -25,6 +26,7 @@ from fedward_imaging.importing.annotations.shapes import (
     Shape,
     Size,
     checked_points,
+    draw_line,
     parse,
 )
 from fedward_protocol.reasons import Reason
@@ -73,8 +75,8 @@ class _Mask(Record):
     height: PositiveInt
 
 
-def read_cvat(path: Path) -> list[Picture]:
-    """Return the pictures of a file."""
+def read_cvat(path: Path, line_width: int | None = None) -> list[Picture]:
+    """Return the pictures of a file. Lines are drawn only if they are given a width."""
     text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, most_bytes=MOST_BYTES)
     if "<!DOCTYPE" in text:  # its entities could fill the memory
         raise AnnotationError("the file has a DOCTYPE, which CVAT does not write; export the annotations again")
@@ -85,26 +87,35 @@ def read_cvat(path: Path) -> list[Picture]:
     if root.find("track") is not None:
         raise AnnotationError('the file has the tracks of a video; export it as "CVAT for images 1.1"')
     labels = [name.text.strip() for name in root.iterfind("meta//labels/label/name") if name.text]
-    return [_annotated(element, labels) for element in root.iterfind("image")]
+    return [_annotated(element, labels, line_width) for element in root.iterfind("image")]
 
 
-def _annotated(element: ElementTree.Element, labels: list[str]) -> Picture:
+def _annotated(element: ElementTree.Element, labels: list[str], line_width: int | None) -> Picture:
     image = parse(_Image, element.attrib, "image")
     drawn = [child for child in element if child.tag != "tag"]
-    areas = [child for child in drawn if child.tag in _DRAWERS]
+    drawers = dict(_DRAWERS)
+    if line_width:
+        drawers["polyline"] = partial(_draw_polyline, line_width)
+    areas = [child for child in drawn if child.tag in drawers]
     notes = [
-        f"a shape of the kind {child.tag} has no area, and is left out" for child in drawn if child.tag not in _DRAWERS
+        LINES_LEFT_OUT if child.tag == "polyline" else f"a shape of the kind {child.tag} has no area, and is left out"
+        for child in drawn
+        if child.tag not in drawers
     ]
     notes += [BOXES_FILLED for child in areas if child.tag == "box"]
     shapes = []
     for child in areas:
         found = parse(_Object, child.attrib, child.tag)
-        shapes.append(Shape(found.label, partial(_DRAWERS[child.tag], child.attrib), found.z_order))
+        shapes.append(Shape(found.label, partial(drawers[child.tag], child.attrib), found.z_order))
     return Picture(image.name, shapes, (image.width, image.height), labels, image.subset, notes=notes)
 
 
 def _draw_polygon(attributes: Mapping[str, str], size: Size) -> Patch:
     return fill_polygons([parse(_Polygon, attributes, "polygon").points], size)
+
+
+def _draw_polyline(width: int, attributes: Mapping[str, str], size: Size) -> Patch:
+    return draw_line(parse(_Polygon, attributes, "polyline").points, width, size)
 
 
 def _draw_box(attributes: Mapping[str, str], size: Size) -> Patch:

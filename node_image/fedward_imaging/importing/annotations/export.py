@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import zipfile
 import zlib
 from collections import defaultdict
@@ -12,8 +13,10 @@ from functools import partial
 from itertools import takewhile
 from operator import eq
 from pathlib import Path, PureWindowsPath
+from statistics import median_high, median_low
+from typing import NamedTuple
 
-from fedward_imaging.datasets.annotation_files import Tool, tool_of
+from fedward_imaging.datasets.annotation_files import Tool, refusal_of_format, tool_of, unread_format
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source, is_dicom, open_source
@@ -22,6 +25,10 @@ from fedward_imaging.importing.report import CannotImportError
 from fedward_imaging.importing.sources import list_sources
 from fedward_imaging.io.formats import PICTURES, ending_of, without_ending
 from fedward_protocol.datasets.identifiers import caseless
+
+_UPLOAD_PREFIX = re.compile(r"^[0-9a-f]{8}(-|__)")
+"""Label Studio puts this before the name of each uploaded picture."""
+_LAST_WORD = re.compile(r"[\W_]+[^\W\d_]{3,}$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,18 +45,23 @@ def find_export(source: Path) -> Export | None:
     """Return the annotations in a folder, or the one file that is given; None if there are none, or there is DICOM.
 
     Raises:
-        CannotImportError: they are in a zip archive.
+        CannotImportError: they are in a zip archive, or in a format that is not read.
     """
     source = source.resolve()
     found: dict[Source, Tool] = {}
+    unread = None
     for file in list_sources(source, lambda _place, _problem: None):
         try:
             if tool := tool_of(file.name, partial(open_source, file)):
                 found[file] = tool
             elif is_dicom(file):
                 return None
+            else:
+                unread = unread or unread_format(file.name, partial(open_source, file))
         except (DicomError, OSError, EOFError, zipfile.BadZipFile, zlib.error):
             continue  # reported by the import that needs the file
+    if unread and not found:
+        raise CannotImportError(refusal_of_format(unread).detail)
     if not found:
         return None
     if not any(isinstance(file, Path) for file in found):
@@ -71,6 +83,8 @@ class PictureIndex:
         for path in files:
             if ending_of(path.name) in PICTURES:
                 self._by_stem[caseless(without_ending(path.name))].append(path)
+                if path.stem != without_ending(path.name):  # x.ome.tif is also x.ome
+                    self._by_stem[caseless(path.stem)].append(path)
 
     def find(self, name: str, annotations: Path, subset: str) -> Path | None:
         """Return the picture that fits a name best; None if none has that name.
@@ -101,6 +115,38 @@ class PictureIndex:
         if len(ranked) > 1 and fit(ranked[0]) == fit(ranked[1]):
             raise AnnotationError("several pictures have the name that annotations give; keep only the annotated one")
         return ranked[0] if ranked else None
+
+    def find_similar(self, name: str, annotations: Path, subset: str) -> Path | None:
+        """Return the picture that a name fits without an upload's prefix, or as roi_0_tissue.geojson fits roi_0.tif."""
+        given = PureWindowsPath(name)
+        names = [_UPLOAD_PREFIX.sub("", given.name)]
+        while name == annotations.stem and _LAST_WORD.search(names[-1]):
+            names.append(_LAST_WORD.sub("", names[-1]))
+        found = (self.find(str(given.parent / each), annotations, subset) for each in names if each)
+        return next(filter(None, found), None)
+
+
+class Agreement(NamedTuple):
+    """Of the folders that annotations name or lie in, how many their picture's path has, and how many it lacks."""
+
+    shared: int
+    lacking: int
+
+    @classmethod
+    def of(cls, picture: Path, name: str, annotations: Path, subset: str) -> Agreement:
+        """Compare a picture with the arguments of `PictureIndex.find`. Both paths are relative to the export."""
+        folders = set(map(caseless, picture.parent.parts))
+        named = set(map(caseless, (*PureWindowsPath(name).parent.parts, *annotations.parent.parts)))
+        is_in_subset = any(caseless(f"_{subset}").endswith(f"_{folder}") for folder in folders)
+        return cls(len(named & folders) + is_in_subset, len(named - folders) + (not is_in_subset))
+
+    @classmethod
+    def usual(cls, agreements: Sequence[Agreement]) -> Agreement:
+        """Return what most pictures reach."""
+        return cls(median_high(each.shared for each in agreements), median_low(each.lacking for each in agreements))
+
+    def falls_short_of(self, other: Agreement) -> bool:
+        return self.shared < other.shared and self.lacking > other.lacking
 
 
 def _common_length(one: Sequence[str], other: Sequence[str]) -> int:

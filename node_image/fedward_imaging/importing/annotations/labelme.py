@@ -45,16 +45,21 @@ class _File(Record):
     height: int | None = Field(None, alias="imageHeight")
 
 
-def read_labelme(path: Path) -> list[Picture]:
+def read_labelme(path: Path, line_width: int | None = None) -> list[Picture]:
     """Return the file's picture. A later shape covers an earlier one."""
     file = parse(_File, read_document(path))
-    shapes = [Shape(shape.label, partial(_draw, shape), layer) for layer, shape in enumerate(file.shapes)]
+    shapes = [
+        Shape(shape.label, partial(_draw, shape, line_width or _STROKE), layer)
+        for layer, shape in enumerate(file.shapes)
+    ]
     size = (file.width, file.height) if file.width and file.height else None
     notes = [_NOTES[shape.shape_type] for shape in file.shapes if shape.shape_type in _NOTES]
+    if line_width:
+        notes = [note for note in notes if note != _STROKED]
     return [Picture(file.path or path.stem, shapes, size, embedded=file.data, notes=notes)]
 
 
-def _draw(shape: _Shape, size: Size) -> Patch:
+def _draw(shape: _Shape, stroke: int, size: Size) -> Patch:
     points = checked_points(shape.points, size)
     canvas = Image.new("1", size)
     pen = ImageDraw.Draw(canvas)
@@ -67,9 +72,9 @@ def _draw(shape: _Shape, size: Size) -> Patch:
         case "circle", [centre, on_rim]:
             pen.circle(centre, math.dist(centre, on_rim), fill=1)
         case "point", [centre]:
-            pen.circle(centre, _STROKE / 2, fill=1)
+            pen.circle(centre, stroke / 2, fill=1)
         case "line" | "linestrip", _:
-            pen.line(shape.points, fill=1, width=_STROKE, joint="curve")
+            pen.line(shape.points, fill=1, width=stroke, joint="curve")
         case "mask", [(left, top), _] if shape.mask:
             return _stored_mask(shape.mask, int(left), int(top))
         case _:

@@ -41,6 +41,8 @@ def paint(picture: Picture, size: Size, values: Mapping[str, int], note: Callabl
         note("a picture has no shape, so its mask is empty; remove it unless it shows nothing to segment")
     labels = np.zeros(size[::-1], np.min_scalar_type(max(values.values())))
     for area in sorted(areas, key=lambda area: (area.layer, -int(area.pixels.sum()))):
+        if area.value and (labels[area.box][area.pixels] == area.value).all():
+            note("a shape lies within another of its label; if that is a frame or this a hole, label it background")
         labels[area.box][area.pixels] = area.value
     for area in areas:
         shown = labels[area.box][area.pixels]
@@ -58,6 +60,8 @@ def _areas(picture: Picture, size: Size, values: Mapping[str, int], note: Callab
             note("objects without a class are left out")
             continue
         patch = shape.draw(size)
+        if patch.note:
+            note(patch.note)
         if visible := _within(patch, size):
             areas.append(_Area(shape.layer, values[label_name(shape.label)], *visible))
         elif picture.size is None and patch.pixels.any():  # nothing else shows that the picture is a crop or shrunk

@@ -7,12 +7,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pydantic import Field
+from pydantic import AliasChoices, Field
 
 from fedward_imaging.datasets.cases import IGNORE
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.outlines import fill
 from fedward_imaging.importing.annotations.shapes import (
+    LINES_LEFT_OUT,
     UNCLASSIFIED,
     AnnotationError,
     Patch,
@@ -21,9 +22,13 @@ from fedward_imaging.importing.annotations.shapes import (
     Shape,
     Size,
     checked_points,
+    draw_line,
     parse,
     read_document,
 )
+
+_DETECTIONS = ("detection", "cell", "PathDetectionObject", "PathCellObject")
+"""The types of objects. Up to QuPath 0.2, a feature's id held its type."""
 
 
 class _Plane(Record):
@@ -42,6 +47,10 @@ class _Polygon(Record):
     coordinates: list[list[tuple[float, float]]] = Field(min_length=1)
 
 
+class _Line(Record):
+    coordinates: list[tuple[float, float]]
+
+
 class _Class(Record):
     name: str = ""
     names: list[str] | None = None
@@ -49,11 +58,14 @@ class _Class(Record):
 
 class _Properties(Record):
     classification: _Class | list[str] | str | None = None
+    name: Any = None
+    kind: Any = Field(None, validation_alias=AliasChoices("objectType", "object_type"))
     children: list[_Feature] = Field([], alias="childObjects")
 
 
 class _Feature(Record):
     geometry: _Geometry | None
+    id: Any = None
     properties: _Properties | None = None
     nucleus: Any = Field(None, alias="nucleusGeometry")
 
@@ -62,7 +74,7 @@ class _File(Record):
     features: list[_Feature]
 
 
-def read_qupath(path: Path) -> list[Picture]:
+def read_qupath(path: Path, line_width: int | None = None) -> list[Picture]:
     """Return the picture that the file is named after. The file is a collection of features, a list, or one feature."""
     document = read_document(path)
     if not isinstance(document, dict) or "features" not in document:
@@ -76,9 +88,17 @@ def read_qupath(path: Path) -> list[Picture]:
             continue
         if feature.nucleus:
             notes.append("cells are filled as a whole, and their nuclei are left out")
+        about = feature.properties or parse(_Properties, {})
+        name = str(about.name or "").strip()
+        shape = partial(Shape, label, name=name, is_detection=(about.kind or feature.id) in _DETECTIONS)
         for part in _parts(feature.geometry) if feature.geometry else ():
             if part.type == "Polygon":
-                shapes.append(Shape(label, partial(_draw, part.coordinates)))
+                shapes.append(shape(partial(_draw, part.coordinates)))
+            elif part.type == "LineString" and line_width:
+                line = parse(_Line, {"coordinates": part.coordinates})
+                shapes.append(shape(partial(draw_line, line.coordinates, line_width)))
+            elif part.type == "LineString":
+                notes.append(LINES_LEFT_OUT)
             else:
                 notes.append(f"a shape of the kind {part.type[:32]} has no area, and is left out")
     return [Picture(path.stem, shapes, notes=notes)]

@@ -6,8 +6,8 @@ import io
 import json
 import shutil
 import tempfile
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -20,28 +20,36 @@ from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.splits.split_names import OF_IMAGES, folder_split, split_within
+from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.importing.annotations.coco import read_coco
 from fedward_imaging.importing.annotations.cvat import read_cvat
-from fedward_imaging.importing.annotations.export import Export, PictureIndex
+from fedward_imaging.importing.annotations.dataset import declare_pairs, list_pairs, remove_withdrawn
+from fedward_imaging.importing.annotations.export import Agreement, Export, PictureIndex
 from fedward_imaging.importing.annotations.labelme import read_labelme
 from fedward_imaging.importing.annotations.painting import paint
 from fedward_imaging.importing.annotations.qupath import read_qupath
 from fedward_imaging.importing.annotations.shapes import UNCLASSIFIED, AnnotationError, Picture
+from fedward_imaging.importing.annotations.unclassified import Objects
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.state import is_empty_folder
 from fedward_imaging.io.formats import PICTURES, ending_of, without_ending
 from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in_file
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
+from fedward_protocol.datasets.opt_outs import Line, UnreadableOptOutsError, read_opt_outs
 from fedward_protocol.reasons import RefusedError
 
-_READERS: dict[Tool, Callable[[Path], list[Picture]]] = {
-    Tool.COCO: read_coco,
+_READERS: dict[Tool, Callable[[Path, int | None], list[Picture]]] = {
+    Tool.COCO: lambda path, _: read_coco(path),
     Tool.LABELME: read_labelme,
     Tool.CVAT: read_cvat,
     Tool.QUPATH: read_qupath,
 }
+_ONE_FILE_EACH = (Tool.LABELME, Tool.QUPATH)
+_MISSING = "a picture is missing"
+_EXIF_TURNED = "a picture is turned by its EXIF orientation, which some tools ignore; check that its outlines fit"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,18 +58,28 @@ class _Case:
 
     Attributes:
         source: None for the picture that its annotations hold.
+        is_renamed: the annotations give it another name.
+        agreement: of its folders.
+        peers: the annotation file, or the tool, whose pictures should agree alike.
     """
 
     source: Path | None
     target: Path
+    is_renamed: bool = False
+    agreement: Agreement | None = None
+    peers: Path | Tool | None = None
 
     @property
     def mask(self) -> Path:
         return self.target.with_name(f"{without_ending(self.target.name)}.png")
 
 
-def import_annotations(export: Export, out: Path | None, report: Report, progress: Progress) -> None:
+def import_annotations(
+    export: Export, out: Path | None, report: Report, progress: Progress, line_width: int | None = None
+) -> None:
     """Write a data set into a new folder, or without `out` only report what it would hold.
+
+    The folder may already have opt-outs. `line_width` is in pixels.
 
     Raises:
         CannotImportError: the folder is not empty, or no picture can be imported.
@@ -72,49 +90,86 @@ def import_annotations(export: Export, out: Path | None, report: Report, progres
         if out.exists() and not is_empty_folder(out):
             raise CannotImportError(f"{out} is not empty; annotations are imported into a new folder")
         out.mkdir(parents=True, exist_ok=True)
+    opt_outs = _opt_outs([export.root, out] if out else [export.root], report)
     # Hidden until it is complete, so that an interrupted import leaves no part of a data set to train on.
     with tempfile.TemporaryDirectory(prefix=".", dir=out) as draft:
-        _Import(export, Path(draft), report).run(progress)
+        _Import(export, Path(draft), report, line_width).run(opt_outs, progress)
         if out is not None:
             for path in list(Path(draft).iterdir()):
-                path.rename(out / path.name)
+                target = out / path.name
+                while target.exists():  # both have opt-outs
+                    target = target.with_name(f"imported-{target.name}")
+                path.rename(target)
+
+
+def _opt_outs(folders: Sequence[Path], report: Report) -> list[Line]:
+    lines: list[Line] = []
+    for folder in folders:
+        try:
+            lines += read_opt_outs(folder).lines
+        except UnreadableOptOutsError as refused:  # the file goes with the pictures, and stops every job
+            report.notes.add(str(folder), f"opt-outs are not applied: {refused.detail}")
+    return lines
 
 
 class _Import:
     """Reads the annotations twice, first for labels and names, so that only one file's are in memory."""
 
-    def __init__(self, export: Export, out: Path, report: Report) -> None:
+    def __init__(self, export: Export, out: Path, report: Report, line_width: int | None) -> None:
+        self._line_width = line_width
+        self._masks: dict[Path, Path] = {}
+        self._outlined: set[Path] = set()
         self._export = export
         self._out = out
         self._report = report
         self._index = PictureIndex(export.files)
 
-    def run(self, progress: Progress) -> None:
-        drawn: Counter[str] = Counter()
+    def run(self, opt_outs: Sequence[Line], progress: Progress) -> None:
+        objects = Objects()
         defined: set[str] = set()
         cases: list[_Case] = []
         for _, picture, case in self._pictures():
-            drawn.update(shape.label for shape in picture.shapes)
+            objects.add(picture)
             defined.update(picture.labels)
             cases.append(case)
-        values = self._number_labels(drawn, defined)
-        sources = Counter(case.source for case in cases if case.source)
-        masks = Counter(case.mask for case in cases)
+        values = self._number_labels(objects.labels, defined)
+        strays = _strays(cases)
+        sources = Counter(case.source for case in cases if case.source and case not in strays)
+        masks = Counter(case.mask for case in cases if case not in strays)
         for place, picture, case in self._pictures():
             with self._reporting(place):
+                if case in strays:
+                    raise AnnotationError(
+                        f"{_MISSING}, and a namesake in another folder may be somebody else's; put it into the "
+                        "folder that its annotations name"
+                    )
                 if case.source and sources[case.source] > 1:
                     raise AnnotationError(
                         "a picture is annotated twice; keep one version, or give its file as the source"
                     )
                 if masks[case.mask] > 1:
                     raise AnnotationError("two pictures would get the same name; rename one, also in its annotations")
-                self._write(picture, case, values, partial(self._report.notes.add, place))
-                self._report.labelled += 1
+                self._write(objects.labelled(picture), case, values, partial(self._report.notes.add, place))
             progress("drawing masks", len(cases))
         self._account_for_others({*sources, *self._export.annotations})
-        if not self._report.labelled or not self._report.labels:
+        self._complete(opt_outs)
+
+    def _complete(self, opt_outs: Sequence[Line]) -> None:
+        pairs = list_pairs(self._out, self._masks)
+        tables = [path.relative_to(self._export.root) for path in self._export.files if is_table(path)]
+        if opt_outs and (others := [path for path in tables if not may_be_opt_out_list(path)]):
+            # Without the listed picture, jobs could not find that patient's other pictures in the table.
+            message = "a table may name the patients, so those who have opted out are imported, and jobs leave them out"
+            self._report.notes.add(str(others[0]), message)
+        elif opt_outs:
+            pairs = remove_withdrawn(self._out, pairs, opt_outs)
+        kept = {case.files[0] for case in pairs}
+        for image in self._masks.keys() - kept:
+            self._report.unused.add(str(image.relative_to(self._out)), "pictures of patients who have opted out")
+        if kept.isdisjoint(self._outlined):
             raise CannotImportError("no picture with an outline can be imported")
-        document = {"labels": {BACKGROUND: 0, **self._report.labels}}
+        self._report.labelled = len(pairs)
+        document = {"labels": {BACKGROUND: 0, **self._report.labels}, **declare_pairs(self._out, pairs)}
         (self._out / DESCRIPTION).write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
 
     @contextmanager
@@ -131,7 +186,7 @@ class _Import:
             file = str(path.relative_to(self._export.root))
             pictures = []
             with self._reporting(file):
-                pictures = _READERS[tool](path)
+                pictures = _READERS[tool](path, self._line_width)
             for picture in pictures:
                 place = f"{file}: {picture.name}"
                 with self._reporting(place):
@@ -142,9 +197,28 @@ class _Import:
         is_namesake = source and source.with_name(without_ending(source.name)) == annotations.with_suffix("")
         if picture.embedded and not is_namesake:  # after files were renamed, the stored path may be another picture's
             return _Case(None, self._target(annotations.with_suffix(_ending(picture.embedded)), picture))
+        tool = self._export.annotations[annotations]
+        is_renamed = source is None
+        if tool is Tool.LABELME and not (source and caseless(source.stem) == caseless(annotations.stem)):
+            namesake = self._index.find(annotations.stem, annotations, "")
+            if source and namesake and namesake != source:
+                raise AnnotationError(
+                    'a file is named after one picture, but its "imagePath" gives another; correct the file\'s name, '
+                    "or correct or remove that field"
+                )
+            source = source or namesake
+        source = source or self._index.find_similar(picture.name, annotations, picture.subset)
         if source is None:
-            raise AnnotationError("a picture is missing; put it into the source's folder, as PNG, JPEG, TIFF or BMP")
-        return _Case(source, self._target(source, picture))
+            raise AnnotationError(
+                f"{_MISSING}, or has another name than its annotations give; put it into the source's folder under "
+                "that name, as PNG, JPEG, TIFF or BMP"
+            )
+        root = self._export.root
+        # Beside its own file, a picture is found wherever the annotator's computer had it.
+        name = "" if tool in _ONE_FILE_EACH and source.parent == annotations.parent else picture.name
+        agreement = Agreement.of(source.relative_to(root), name, annotations.relative_to(root), picture.subset)
+        peers = tool if tool in _ONE_FILE_EACH else annotations
+        return _Case(source, self._target(source, picture), is_renamed, agreement, peers)
 
     def _target(self, path: Path, picture: Picture) -> Path:
         """Keep the folders that may be patients or splits, and add the split that only the annotations name."""
@@ -175,6 +249,15 @@ class _Import:
             width, height, slices = file.grid.shape
             if slices > 1:
                 raise AnnotationError("a picture is a stack; annotate each plane as a picture of its own")
+            if file.exif_orientation != 1:
+                if picture.size == (height, width) != (width, height):
+                    raise AnnotationError(
+                        "a picture is turned by its EXIF orientation, but was annotated as it is stored; remove that "
+                        "tag without turning the pixels"
+                    )
+                note(_EXIF_TURNED)
+            if case.is_renamed:
+                note("no picture has the name that annotations give, so the only similar one is taken; check it")
             for message in picture.notes:
                 note(message)
             labels = paint(picture, (width, height), values, note)
@@ -182,6 +265,9 @@ class _Import:
                 path.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(source, image)
         Image.fromarray(labels).save(mask)
+        self._masks[image] = mask
+        if labels.any():
+            self._outlined.add(image)
 
     def _account_for_others(self, used: set[Path]) -> None:
         """Copy the opt-outs, which must go wherever the pictures go, and report all other files."""
@@ -202,6 +288,16 @@ class _Import:
                     else "other files; copy any that name patients or a split"
                 )
                 self._report.unused.add(str(relative), why)
+
+
+def _strays(cases: Sequence[_Case]) -> set[_Case]:
+    """Return the cases whose folders do not agree with their annotations, although those of most others do."""
+    agreements = defaultdict(list)
+    for case in cases:
+        if case.agreement:
+            agreements[case.peers].append(case.agreement)
+    usual = {peers: Agreement.usual(found) for peers, found in agreements.items()}
+    return {case for case in cases if case.agreement and case.agreement.falls_short_of(usual[case.peers])}
 
 
 def _ending(content: bytes) -> str:

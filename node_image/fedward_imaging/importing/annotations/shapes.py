@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
+from PIL import Image, ImageDraw
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from fedward_imaging.datasets.json_files import read_json
@@ -17,6 +18,7 @@ from fedward_protocol.reasons import Reason
 MOST_BYTES = 512 << 20
 UNCLASSIFIED = ""
 BOXES_FILLED = "rectangles are filled; if they only frame an object, they are no masks"
+LINES_LEFT_OUT = "a line has no area, and is left out; to draw it, give --line-width in pixels"
 
 Size = tuple[int, int]
 """Width and height."""
@@ -41,6 +43,7 @@ class Patch(NamedTuple):
     pixels: NDArray[np.bool_]
     left: int = 0
     top: int = 0
+    note: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,11 +53,15 @@ class Shape:
     Attributes:
         draw: fills it for a picture of this size, or raises AnnotationError.
         layer: a higher one covers a lower one. Within a layer, a smaller shape covers a larger one.
+        name: what a person has called an object without a class.
+        is_detection: a program has found it within an outline.
     """
 
     label: str
     draw: Callable[[Size], Patch]
     layer: int = 0
+    name: str = ""
+    is_detection: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,3 +111,11 @@ def checked_points(coordinates: ArrayLike, size: Size) -> NDArray[np.float64]:
     if not ((points >= -max(size)) & (points <= 2 * max(size))).all():
         raise AnnotationError("an outline reaches far beyond its picture; give the picture that it was drawn on")
     return points
+
+
+def draw_line(coordinates: ArrayLike, width: int, size: Size) -> Patch:
+    """Draw a line through points, with a width in pixels."""
+    canvas = Image.new("L", size)
+    points = [(float(x), float(y)) for x, y in checked_points(coordinates, size)]
+    ImageDraw.Draw(canvas).line(points, fill=1, width=width, joint="curve")
+    return Patch(np.asarray(canvas) > 0)

@@ -1,0 +1,81 @@
+"""Complete an imported folder of pictures and masks: apply its opt-outs, and declare its pairs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.description import parse_description
+from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL
+from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
+from fedward_imaging.datasets.files import names_by_path
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
+from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
+from fedward_imaging.datasets.splits.patients import group_cases
+from fedward_imaging.datasets.words import folders_of, relative_path
+from fedward_protocol.datasets.name_index import Named
+from fedward_protocol.datasets.opt_out_matching import match_lines
+from fedward_protocol.datasets.opt_outs import Line
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.spreadsheets import copied_csv
+
+_TABLE = "imported-cases.csv"
+
+
+def list_pairs(folder: Path, masks: Mapping[Path, Path]) -> list[Case]:
+    """Return a case for each picture with its mask, and with the patient that its folders give."""
+    cases = [Case(stem_of(path.name), {UNNAMED_CHANNEL: Volume(path)}, Volume(mask)) for path, mask in masks.items()]
+    patients = grouping_folders(folder, cases)
+    if not patients or are_collections(set(filter(None, patients))):
+        return cases
+    return [replace(case, patient=patient) for case, patient in zip(cases, patients, strict=True)]
+
+
+def remove_withdrawn(folder: Path, cases: Sequence[Case], lines: Sequence[Line]) -> list[Case]:
+    """Delete the pictures and masks of the patients whom opt-outs may mean, and return the other cases."""
+    # Pictures of one name in different folders are different people, unless a folder joins them.
+    counts = Counter(case.name for case in cases)
+    paths = names_by_path([case.files[0] for case in cases]) if cases else []
+    distinct = [
+        case if counts[case.name] == 1 else replace(case, name=path) for case, path in zip(cases, paths, strict=True)
+    ]
+    patients = list(zip(distinct, group_cases(distinct, None), strict=True))
+    named = [
+        Named([case.name], [name], [relative_path(folder, path) for path in case.files]) for case, name in patients
+    ]
+    excluded = match_lines(lines, named).excluded
+    for path in (path for case, patient in patients if patient in excluded for path in case.files):
+        path.unlink()
+        for parent in path.relative_to(folder).parents[:-1]:
+            with suppress(OSError):  # it has other files
+                (folder / parent).rmdir()
+    return [case for case, patient in patients if patient not in excluded]
+
+
+def declare_pairs(folder: Path, cases: Sequence[Case]) -> dict[str, str]:
+    """Return the fields of dataset.json that give these cases, and write the table that they may name.
+
+    Sub-folders stay undeclared if their pairs are guessed rightly, so that the check asks which are patients.
+    """
+    if all(len(folders_of(folder, case.files[0])) == 1 for case in cases):
+        return {"scanPath": "images/{case}.*", "maskPath": "masks/{case}.png"}
+    with suppress(RefusedError):
+        guessed = guess_pairs(
+            folder, parse_description(folder, {}), sorted(path for each in cases for path in each.files)
+        )
+        if guessed and {case.files for case in guessed.cases} == {case.files for case in cases}:
+            return {}
+    columns = {
+        "image": [relative_path(folder, case.files[0]) for case in cases],
+        "mask": [relative_path(folder, case.files[1]) for case in cases],
+        "patient": [case.patient or "" for case in cases],
+        "split": [split or "" for split in splits_of_folders(folder, cases)],
+    }
+    filled = [[name, *cells] for name, cells in columns.items() if any(cells)]
+    (folder / _TABLE).write_bytes(copied_csv(list(map(list, zip(*filled, strict=True)))).encode())
+    return {"caseTable": _TABLE}

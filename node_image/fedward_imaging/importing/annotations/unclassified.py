@@ -1,0 +1,57 @@
+"""Decide what the objects of an export mean if none of them has a class."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+from fedward_imaging.datasets.words import differ_only_in_numbers
+from fedward_imaging.importing.annotations.shapes import UNCLASSIFIED, Picture
+from fedward_protocol.datasets.labels import label_name
+
+
+class Objects:
+    """The classes, names and types of all objects of an export."""
+
+    def __init__(self) -> None:
+        self._classes: Counter[str] = Counter()
+        self._pictures_by_name: Counter[str] = Counter()
+        self._spellings: dict[str, str] = {}
+        self._has_detections = False
+
+    def add(self, picture: Picture) -> None:
+        """Count a picture's objects."""
+        self._classes.update(shape.label for shape in picture.shapes)
+        names = {self._spellings.setdefault(label_name(shape.name), shape.name) for shape in picture.shapes}
+        self._pictures_by_name.update(sorted(names))
+        self._has_detections |= any(shape.is_detection for shape in picture.shapes)
+
+    @property
+    def labels(self) -> Counter[str]:
+        """How often each label is drawn."""
+        return self._pictures_by_name if self._are_names_labels else self._classes
+
+    def labelled(self, picture: Picture) -> Picture:
+        """Return a picture with the shapes that count, and with a note on what was assumed."""
+        if set(self._classes) != {UNCLASSIFIED} or not picture.shapes:
+            return picture
+        shapes = picture.shapes
+        notes = list(picture.notes)
+        if self._has_detections:
+            shapes = [shape for shape in shapes if shape.is_detection]
+            if len(shapes) < len(picture.shapes):
+                notes.append("only detections are drawn, without the annotations around them; classify what counts")
+        elif self._are_names_labels:
+            shapes = [replace(shape, label=shape.name) for shape in shapes]
+            notes.append("no object has a class, so their names are the labels")
+        elif len(self._pictures_by_name) > 1:
+            notes.append("objects with different names are joined into one label; to part them, give each a class")
+        return replace(picture, shapes=shapes, notes=notes)
+
+    @property
+    def _are_names_labels(self) -> bool:
+        """The names of labels leave the site, and one that only one picture has may be a patient's."""
+        names = self._pictures_by_name
+        if set(self._classes) != {UNCLASSIFIED} or self._has_detections or "" in names:
+            return False
+        return len(names) > 1 and min(names.values()) > 1 and not differ_only_in_numbers(names)
