@@ -1,16 +1,42 @@
-"""Show a slice with the outlines of its regions; the data check and the report both draw this way."""
+"""Draw a slice with the outlines of its regions. Every picture on a page is made here."""
 
 from __future__ import annotations
 
+import base64
 import colorsys
+import io
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
+
+from fedward_imaging.boxes import Box, bounding_box, shape_of, whole
+from fedward_imaging.datasets.voxels.colours import colour_index
 
 Colour = tuple[int, int, int]
 
-_FIRST_COLOURS = ((86, 180, 233), (240, 162, 46), (245, 230, 99), (43, 181, 140), (224, 139, 192), (232, 103, 44))
+PLANES = {2: "axial, R to L", 1: "coronal, R to L", 0: "sagittal, A to P"}
+"""By the axis that a slice cuts: its plane, and the direction from its left to its right edge."""
+EDGE = 512
+"""Pixels along the longer edge of a picture."""
+_FIRST_COLOURS = ((0, 205, 255), (255, 230, 0), (255, 95, 225), (60, 235, 120), (255, 145, 40), (170, 150, 255))
+"""The first ones are those that tissue and stains are least likely to have."""
+_DARKEST_TISSUE = 25
+"""Of 255. Darker pixels are taken for the air around the body."""
+_MARGIN = 0.05
+"""The border that is kept around the body, as a share of its size."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outline:
+    """A region in a slice (X, Y), with the colour of its line and the line's width in pixels of the picture."""
+
+    mask: NDArray[np.bool_]
+    colour: Colour
+    width: int = 3
 
 
 def colour(number: int) -> Colour:
@@ -28,11 +54,138 @@ def as_viewed(values: NDArray[Any], *, is_2d: bool) -> NDArray[Any]:
     return rows if is_2d else rows[..., ::-1, ::-1]
 
 
+def views_of(channels: Sequence[str]) -> dict[str, list[int]]:
+    """Return the indices of the channels for each picture of a scan. Red, green and blue share one picture."""
+    positions = {colour_index(name): index for index, name in enumerate(channels)}
+    rgb = [positions[each] for each in range(3) if each in positions]
+    if len(rgb) < 3:
+        return {name: [index] for index, name in enumerate(channels)}
+    return {"colour": rgb} | {name: [index] for index, name in enumerate(channels) if index not in rgb}
+
+
+def clearest_view(planes: NDArray[Any], channels: Sequence[str], region: NDArray[np.bool_]) -> str:
+    """Return the name of the view of a slice (channels, X, Y) in which a region differs most from the other tissue."""
+    views = views_of(channels)
+
+    def contrast(name: str) -> float:
+        values = planes[views[name]].mean(axis=0)
+        is_tissue = values > values.min()
+        if not is_tissue.any():
+            return -1.0  # a scan may lack a channel
+        others = values[is_tissue & ~region]
+        if not (region.any() and others.size):
+            return 0.0
+        return float(abs(values[region].mean() - others.mean()) / (values[is_tissue].std() or 1))
+
+    return max(views, key=contrast) if len(views) > 1 else next(iter(views))
+
+
+def fullest_slice(mask: NDArray[np.bool_], axis: int) -> int:
+    """Return the position of the slice that has most of a mask (X, Y, Z); of several, the middle one."""
+    counts = mask.sum(axis=tuple(other for other in range(3) if other != axis))
+    fullest = np.flatnonzero(counts == counts.max())
+    return int(fullest[len(fullest) // 2])
+
+
+def show_slice(shape: Sequence[int], axis: int, position: int) -> str:
+    """Return what a caption adds to the channel's name; nothing for a 2D image."""
+    return "" if shape[2] == 1 else f", {PLANES[axis]}, slice {position + 1} of {shape[axis]}"
+
+
+def grey_picture(values: NDArray[np.float32]) -> Image.Image:
+    """Stretch the values of a slice to the range of a picture."""
+    # The lowest value is often padding, far below all others.
+    measured = values[values > values.min()]
+    lower, upper = np.percentile(measured if measured.size else values, [1, 99.5])
+    if lower == upper:
+        lower = values.min()
+    scaled = (values - lower) / ((upper - lower) or 1)
+    return Image.fromarray((255 * scaled.clip(0, 1)).astype(np.uint8))
+
+
+def as_pixels(planes: NDArray[Any]) -> NDArray[np.uint8]:
+    """Convert one view (1 or 3, X, Y) to 8 bits. Grey values are stretched, and colours are kept."""
+    if len(planes) == 1:
+        return np.asarray(grey_picture(planes[0]), np.uint8)[None]
+    brightest = float(planes.max())
+    white = 1.0 if brightest <= 1 else max(brightest, 255.0)
+    return np.asarray(np.rint(planes.clip(0) * (255 / white)), np.uint8)
+
+
+def body_box(pixels: NDArray[np.uint8], masks: Sequence[NDArray[np.bool_]]) -> Box:
+    """Return the part of a slice to show: the body and every mask, even one that lies outside the body."""
+    body = pixels.max(axis=0) > _DARKEST_TISSUE
+    shown = np.asarray(np.any([body, *masks], axis=0))
+    box = (bounding_box(shown) if body.any() else None) or whole(body.shape)
+    margin = round(_MARGIN * max(shape_of(box)))
+    return tuple(slice(max(0, side.start - margin), side.stop + margin) for side in box)
+
+
+def draw(
+    pixels: NDArray[np.uint8],
+    outlines: Sequence[Outline],
+    spacing: Sequence[float],
+    *,
+    is_2d: bool,
+    box: Box = (slice(None), slice(None)),
+    edge: int = EDGE,
+) -> Image.Image:
+    """Draw a slice to scale. Each line has a dark border, so that it shows on tissue of any colour.
+
+    Args:
+        pixels: (1 or 3, X, Y), from `as_pixels`.
+        outlines: a later one covers an earlier one.
+        spacing: the size of a voxel along X and Y.
+        is_2d: whether it is a 2D image; see `as_viewed`.
+        box: the part to show.
+        edge: the length of the picture's longer edge.
+    """
+    shown = pixels[:, box[0], box[1]]
+    has_spacing = all(0 < each < np.inf for each in spacing)
+    lengths = np.multiply(shown.shape[1:], spacing if has_spacing else 1)
+    width, height = np.maximum(1, np.rint(edge * lengths / lengths.max())).astype(int).tolist()
+    rows = as_viewed(shown, is_2d=is_2d)
+    scan = Image.fromarray(rows[0] if len(rows) == 1 else np.moveaxis(rows, 0, -1))
+    picture = np.array(scan.resize((width, height), Image.Resampling.BICUBIC).convert("RGB"))
+
+    present = [each for each in outlines if each.mask.any()]
+    lines = [outline(_resized(as_viewed(each.mask[box], is_2d=is_2d), width, height), each.width) for each in present]
+    if lines:
+        picture[_widened(np.asarray(np.any(lines, axis=0)))] //= 4
+    for each, line in zip(present, lines, strict=True):
+        picture[line] = each.colour
+    return Image.fromarray(picture)
+
+
 def outline(mask: NDArray[np.bool_], width: int = 1) -> NDArray[np.bool_]:
-    """Return the pixels of a 2D mask that have the background, or the picture's edge, `width` pixels away."""
-    padded = np.pad(mask, width)
-    core = mask.copy()
-    for axis in (0, 1):
-        for shift in (width, -width):
-            core &= np.roll(padded, shift, axis)[width:-width, width:-width]
-    return mask & ~core
+    """Return the pixels of a 2D mask that have the background, or the picture's edge, at most `width` pixels away."""
+    outside = np.pad(~mask, 1, constant_values=True)
+    for _ in range(width):
+        outside = _widened(outside)
+    return mask & outside[1:-1, 1:-1]
+
+
+def as_jpeg(picture: Image.Image) -> str:
+    """Return a picture as a JPEG in Base64."""
+    file = io.BytesIO()
+    picture.save(file, "JPEG", quality=85, subsampling=0)  # subsampling would wash out thin lines
+    return base64.b64encode(file.getvalue()).decode()
+
+
+def data_url(picture: Image.Image) -> str:
+    """Return the address by which a page embeds a picture."""
+    return f"data:image/jpeg;base64,{as_jpeg(picture)}"
+
+
+def _resized(mask: NDArray[np.bool_], width: int, height: int) -> NDArray[np.bool_]:
+    """Scale a mask. A region that is smaller than a pixel of the result still gets one."""
+    smaller = (min(width, mask.shape[1]), min(height, mask.shape[0]))
+    shrunk = np.asarray(Image.fromarray(mask.astype(np.float32)).resize(smaller, Image.Resampling.BOX)) > 0
+    is_enlarged = min(width / smaller[0], height / smaller[1]) >= 2
+    method = Image.Resampling.BILINEAR if is_enlarged else Image.Resampling.NEAREST
+    return np.asarray(Image.fromarray(shrunk.astype(np.float32)).resize((width, height), method)) >= 0.5
+
+
+def _widened(mask: NDArray[np.bool_]) -> NDArray[np.bool_]:
+    padded = np.pad(mask, 1)
+    return mask | padded[:-2, 1:-1] | padded[2:, 1:-1] | padded[1:-1, :-2] | padded[1:-1, 2:]

@@ -69,7 +69,7 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     assert {(row["split"], bool(row["dice"])) for row in rows} == {("training", 0), ("validation", 1), ("test", 1)}
     assert [row["case"] for row in rows if row["note"]] == [rows[0]["case"]] == ["case100"]
     page = (out / "run/trainers/north/labels.html").read_text()
-    assert re.findall(r"<h2>\d+\. (\w+)", page) == [row["case"] for row in rows[:24]]
+    assert re.findall(r"<h3>(\w+)", page) == [row["case"] for row in rows[:24]]
     assert max(Image.open(io.BytesIO(base64.b64decode(re.search('base64,([^"]+)', page)[1]))).size) == 512
     assert "ResultOutdated" not in fedward("run", tmp_path / "job.yaml", "--out", out)
     shutil.copy2(sites["north"] / "labelsTr/case104.png", sites["north"] / "labelsTr/case100.png")

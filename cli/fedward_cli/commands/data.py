@@ -111,6 +111,7 @@ def check(
     from fedward_cli.data.options import data_section, wanted_targets
     from fedward_cli.data.page import write_page
     from fedward_cli.data.text import check_text
+    from fedward_cli.folders.synthetic import is_synthetic
 
     if html and (html.suffix.lower() not in (".html", ".htm") or html.is_dir() or not html.parent.is_dir()):
         raise InputError(f"--html {html}: name a file that ends in .html, in a folder that exists")
@@ -120,7 +121,8 @@ def check(
     typer.echo(report.json() if as_json else check_text(report))
     if html:
         write_page(html, report, html_cases)
-        typer.echo(f"wrote {html}; it contains patient data", err=True)
+        content = "synthetic scans" if all(map(is_synthetic, folders)) else "patient data"
+        typer.echo(f"wrote {html}; it contains {content}", err=True)
     if report.problems or (strict and report.warnings):
         raise typer.Exit(FAILED)
 

@@ -48,6 +48,9 @@ def report(
     others: Annotated[
         list[str] | None, typer.Argument(metavar="[JOB]...", help="More jobs or runs to compare.")
     ] = None,
+    without_scans: Annotated[
+        bool, typer.Option("--without-scans", help="Also write report-without-scans.html, for sending to others.")
+    ] = False,
 ) -> None:
     """Write the report of a job that has ended, or compare several. A FederatedJob's results are fetched first."""
     if others:
@@ -64,6 +67,10 @@ def report(
 
         folder = out or Path("runs") / job
         written = fetch(job, namespace, folder)
+    if without_scans:
+        from fedward_cli.report.page import write_report_without_scans
+
+        written = write_report_without_scans(folder)
     weights = folder / "model.safetensors"
     model = str(weights) if weights.exists() else None
     if output is Format.TEXT:

@@ -2,56 +2,65 @@
 
 from __future__ import annotations
 
-import base64
-import io
 from collections.abc import Iterator
 from itertools import chain, zip_longest
 from pathlib import Path
 from typing import Any
 
-from jinja2 import Environment, PackageLoader, StrictUndefined
-from PIL import Image
-
 from fedward_cli.data.check import Report
-from fedward_cli.data.text import differences_text, survey_text, visible
+from fedward_cli.data.text import remedy_sentence, survey_facts
+from fedward_cli.folders.synthetic import is_synthetic
+from fedward_cli.report.comparison import short_names
+from fedward_cli.report.rendering import write_private_page
 from fedward_imaging.datasets.dataset import read_case
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.outlines import Colour, clearest_view, colour, data_url, fullest_slice, views_of
 from fedward_imaging.survey import Survey
-from fedward_imaging.survey.slices import Colour, colour, draw_slices
+from fedward_imaging.survey.measurements import mask_of
+from fedward_imaging.survey.slices import draw_slices
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 
 
 def write_page(path: Path, report: Report, most_cases: int) -> None:
-    """Write the report with slices of some cases of each data set. A new file is readable only by its owner."""
-    environment = Environment(
-        loader=PackageLoader("fedward_cli.data", "template"), autoescape=True, undefined=StrictUndefined
-    )
-    environment.filters["visible"] = visible
-    environment.filters["data_url"] = _data_url
+    """Write the verdict, and slices of some cases of each data set. Only its owner can read the file."""
     palette: dict[str, Colour] = {}
+    names = dict(zip(report.surveys, short_names(list(report.surveys)), strict=True))
     datasets = [
         {
-            "name": str(root),
-            "text": survey_text("", found).strip("\n"),
-            "cases": _cases(root, report, found, most_cases, palette) if found.sides else (),
+            "name": names[root],
+            "folder": root,
+            "found": found.inspection.cases or 0,
+            "usable": found.inspection.complete or 0,
+            "facts": list(survey_facts(found)),
+            "cases": list(_cases(root, report, found, most_cases, palette)) if found.sides else [],
         }
         for root, found in report.surveys.items()
     ]
-    differences = differences_text(report) if report.differences else ""
-    path.touch(mode=0o600)
-    with path.open("w", encoding="utf-8") as file:
-        file.writelines(environment.get_template("check.html").generate(datasets=datasets, differences=differences))
+    write_private_page(
+        path,
+        "check.html",
+        report=report,
+        datasets=datasets,
+        problems=[(names[root], each) for root, found in report.surveys.items() for each in found.problems],
+        warnings=[(names[root], each) for root, found in report.surveys.items() for each in found.notices],
+        is_synthetic=all(map(is_synthetic, report.surveys)),
+        listed=listed,
+        remedy_sentence=remedy_sentence,
+    )
 
 
 def _chosen(found: Survey, most: int) -> list[str]:
-    """Take cases in turn from each warning and from an even selection of all."""
+    """Take cases in turn from each warning and from an even selection of all. Those with a warning come first."""
     names = [case.name for case, _ in found.sides]
     spread = names[:: max(1, len(names) // most)]
     rarest_first = sorted((notice.cases for notice in found.notices), key=len)
     turns = chain.from_iterable(zip_longest(*rarest_first, spread))
     usable = set(names)
-    return [name for name in dict.fromkeys(turns) if name in usable][:most]
+    chosen = [name for name in dict.fromkeys(turns) if name in usable][:most]
+    warned = set(chain.from_iterable(rarest_first))
+    return sorted(chosen, key=lambda name: name not in warned)
 
 
 def _cases(
@@ -63,18 +72,17 @@ def _cases(
     colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in folder.label_values}
     for name in _chosen(found, most):
         scan = read_case(folder, cases[name], folder.channels)
-        channels = {channel: draw_slices(scan, index, colours) for index, channel in enumerate(folder.channels)}
-        shown = {label for each in channels[folder.channels[0]] for label in each.labels}
+        is_labelled = mask_of(scan, colours)
+        level = fullest_slice(is_labelled, 2)
+        clearest = clearest_view(scan.image[..., level], folder.channels, is_labelled[..., level])
+        views = views_of(folder.channels)
+        in_order = dict.fromkeys([clearest, *views])
+        slices = [(view, each) for view in in_order for each in draw_slices(scan, views[view], colours)]
+        shown = {label for _, each in slices for label in each.labels}
         yield {
             "name": name,
             "classes": cases[name].classes,
-            "warnings": [notice.code for notice in found.notices if name in notice.cases],
-            "channels": channels,
+            "warnings": sorted({notice.code for notice in found.notices if name in notice.cases}),
+            "pictures": [(data_url(each.picture), f"{view}, {each.plane}") for view, each in slices],
             "legend": {label: value for label, value in colours.items() if label in shown},
         }
-
-
-def _data_url(picture: Image.Image) -> str:
-    stored = io.BytesIO()
-    picture.save(stored, "PNG")
-    return "data:image/png;base64," + base64.b64encode(stored.getvalue()).decode()

@@ -19,6 +19,9 @@ from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
 
+Fact = tuple[str, str]
+"""A topic and its text. Without a topic, the text is a further line that must not be wrapped."""
+
 _WIDTH = 100
 _INDENT = 12
 _MOST_OF_A_CODE = 4
@@ -41,26 +44,29 @@ def check_text(report: Report) -> str:
 def survey_text(title: str, found: Survey) -> str:
     """Describe one data set."""
     lines = [visible(title)]
+    lines += [_row(topic, text) if topic else " " * _INDENT + text for topic, text in survey_facts(found)]
+    lines += _notices("problem", found.problems)
+    lines += _notices("warning", found.notices)
+    return "\n".join(lines)
+
+
+def survey_facts(found: Survey) -> Iterator[Fact]:
+    """Yield what a data set holds, and how it was read."""
     if found.inspection.cases:
         sides = Counter(side for _, side in found.sides)
         tests = f", {found.declared_tests} for testing" if found.declared_tests else ""
         counts = f"{found.inspection.cases} found, {found.inspection.complete} usable"
-        lines.append(
-            _row("cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation{tests}")
-        )
+        yield "cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation{tests}"
     if found.opted_out is not None:
-        lines.append(_row("opt-outs", f"{_counted(found.opted_out, 'patient')} left out"))
+        yield "opt-outs", f"{_counted(found.opted_out, 'patient')} left out"
     if found.set_aside:
-        lines.append(_row("set aside", f"{_counted(found.set_aside, 'case')} left out, as dataset.json asks"))
+        yield "set aside", f"{_counted(found.set_aside, 'case')} left out, as dataset.json asks"
     if found.statistics:
         source = f", {found.account.sources['patients']}" if found.account else ""
-        lines.append(_row("patients", f"{found.statistics.patients}{source}"))
-        lines += _statistics(found.statistics)
+        yield "patients", f"{found.statistics.patients}{source}"
+        yield from _statistics(found.statistics)
     if found.account:
-        lines += _account(found.account)
-    lines += _notices("problem", found.problems)
-    lines += _notices("warning", found.notices)
-    return "\n".join(lines)
+        yield from _account(found.account)
 
 
 def differences_text(report: Report) -> str:
@@ -110,57 +116,62 @@ def _row(title: str, text: str) -> str:
 
 
 def _remedy(text: str) -> str:
+    return _row("remedy", remedy_sentence(text))
+
+
+def remedy_sentence(text: str) -> str:
+    """Return a remedy with a capital and a full stop."""
     sentence = text if text.endswith(".") else f"{text[:1].upper()}{text[1:]}"
-    return _row("remedy", sentence if sentence.endswith((".", ":")) else f"{sentence}.")
+    return sentence if sentence.endswith((".", ":")) else f"{sentence}."
 
 
-def _statistics(statistics: Statistics) -> Iterator[str]:
+def _statistics(statistics: Statistics) -> Iterator[Fact]:
     dimensions = len(statistics.spacing)
     has_labels = bool(statistics.labels) or not statistics.targets
     unit = "px" if statistics.is_in_pixels else "mm"
     spacing = f"{per_axis(statistics.spacing)} {unit}"
     if statistics.fine_spacing != statistics.coarse_spacing:
         spacing += f", mostly from {per_axis(statistics.fine_spacing)} to {per_axis(statistics.coarse_spacing)}"
-    yield _row("format", f"{statistics.format}, {dimensions}D")
-    yield _row("spacing", spacing)
-    yield _row("size", f"{per_axis(statistics.extent)} {unit}")
+    yield "format", f"{statistics.format}, {dimensions}D"
+    yield "spacing", spacing
+    yield "size", f"{per_axis(statistics.extent)} {unit}"
     for channel in statistics.channels:
         span = f"{channel.lower:.10g} to {channel.upper:.10g}{' HU' if channel.hounsfield else ''}"
         moments = f"mean {channel.mean:.10g} ± {channel.std:.10g}"
-        yield _row("channel", f"{channel.name}: {span}{' within the labels' if has_labels else ''}, {moments}")
+        yield "channel", f"{channel.name}: {span}{' within the labels' if has_labels else ''}, {moments}"
     if has_labels:
         overlap = ", which overlap" if statistics.overlapping else ""
-        yield _row("labels", f"{len(statistics.labels)} found{overlap}; the brackets count the cases with each:")
+        yield "labels", f"{len(statistics.labels)} found{overlap}; the brackets count the cases with each:"
         yield from _labels(statistics)
     for target in statistics.targets:
         unknown = statistics.cases - sum(each.cases or 0 for each in target.classes)
         classes = ", ".join(f"{each.name} ({each.cases})" for each in target.classes)
-        yield _row("target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}")
+        yield "target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}"
     if statistics.sided_axes:
         axes = ", ".join(AXES[dimensions][axis] for axis in statistics.sided_axes)
-        yield _row("order", f"in most patients, the labels lie in the same order {axes}")
+        yield "order", f"in most patients, the labels lie in the same order {axes}"
 
 
-def _account(account: Account) -> Iterator[str]:
+def _account(account: Account) -> Iterator[Fact]:
     """Show where scans, labels and split come from, and what is left aside."""
-    yield _row("files", ", ".join(str(group) for group in account.files if group.role is not Role.UNUSED))
+    yield "files", ", ".join(str(group) for group in account.files if group.role is not Role.UNUSED)
     if account.paths:
         source = account.sources.get("cases", "guessed; if the next line is wrong, copy it to dataset.json and edit it")
-        yield _row("paths", f"{source}:")
-        yield " " * _INDENT + visible(json.dumps(account.paths, ensure_ascii=False))
+        yield "paths", f"{source}:"
+        yield "", visible(json.dumps(account.paths, ensure_ascii=False))
     if account.example:
-        yield _row("example", "; ".join(f"{part} {text}" for part, text in account.example.items()))
+        yield "example", "; ".join(f"{part} {text}" for part, text in account.example.items())
     if account.columns:
-        yield _row("columns", "; ".join(f"{use}: {listed(names, 20)}" for use, names in account.columns.items()))
+        yield "columns", "; ".join(f"{use}: {listed(names, 20)}" for use, names in account.columns.items())
     for topic in ("classes", "slices", "grid"):
         if topic in account.sources:
-            yield _row(topic, account.sources[topic])
-    yield _row("split", account.sources["split"])
+            yield topic, account.sources[topic]
+    yield "split", account.sources["split"]
     for group in account.groups(Role.UNUSED):
-        yield _row(group.role, str(group))
+        yield group.role, str(group)
 
 
-def _labels(statistics: Statistics) -> Iterator[str]:
+def _labels(statistics: Statistics) -> Iterator[Fact]:
     """List the labels in as many columns as fit."""
     digits = max((len(str(label.value)) for label in statistics.labels), default=0)
     cells = [
@@ -171,7 +182,7 @@ def _labels(statistics: Statistics) -> Iterator[str]:
     columns = max(1, (_WIDTH - _INDENT) // width)
     rows = max(min(len(cells), 8), -(-len(cells) // columns))
     for row in range(rows):
-        yield " " * _INDENT + "".join(cell.ljust(width) for cell in cells[row::rows]).rstrip()
+        yield "", "".join(cell.ljust(width) for cell in cells[row::rows]).rstrip()
 
 
 def _notices(title: str, notices: Sequence[Notice]) -> Iterator[str]:

@@ -20,6 +20,7 @@ from fedward_cli.records import (
     EXAMPLES,
     METRICS,
     REPORT,
+    REPORT_WITHOUT_SCANS,
     RESULT,
     Problem,
     read_closed,
@@ -39,6 +40,7 @@ _CASE_TABLES = f"run/trainers/*/{CASES}"
 _OUTDATED = (
     RESULT,
     REPORT,
+    REPORT_WITHOUT_SCANS,
     BASELINES,
     "model.safetensors",
     "bundle/models/model.*",

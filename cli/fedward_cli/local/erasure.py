@@ -22,7 +22,7 @@ from fedward_protocol.files import write_file
 
 _NAMES_IN_LOGS = (r"\bcase (.+?) (?:cannot|has|needs|is) ", r"[\w.-]*\w", r"[\w-]+", r"[^\W_]+")
 """Fedward's own way to name a case, and then the words of any other line, from the longest to the shortest."""
-_PICTURE = b"data:image/png"
+_PICTURE = b"data:image/"
 
 
 class SiteFiles:

@@ -9,6 +9,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.synthetic import is_synthetic
+from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.jobs.machine import VISIBLE_GPUS, cores, visible_gpus
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
@@ -81,8 +83,10 @@ def write_label_pages(folder: Folder, plan: Plan) -> None:
     """Write the page of doubtful labels for each site that has checked them."""
     from fedward_cli.report.label_check import write_page
 
+    sites = data_folders_of(folder)
     for site in plan.sites:
-        write_page(findings_path(folder.trainer(site)), plan, site, folder.trainer(site))
+        state = folder.trainer(site)
+        write_page(findings_path(state), plan, site, state, is_synthetic=site in sites and is_synthetic(sites[site]))
 
 
 async def write_checkpoint(

@@ -22,6 +22,7 @@ LABELS = "labels.json"
 WARNINGS = "warnings.json"
 EXAMPLES = "examples"
 REPORT = "report.html"
+REPORT_WITHOUT_SCANS = "report-without-scans.html"
 MODEL_CARD = "model-card.md"
 TABLES = "tables"
 

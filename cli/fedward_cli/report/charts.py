@@ -16,7 +16,7 @@ from fedward_protocol.scores.estimates.intervals import Estimate
 _MAX_COLOURED_SITES = 8
 """More sites are drawn as faint lines around the mean."""
 _MAX_CURVES_WITH_INTERVALS = 3
-_PLOT_WIDTH, _PLOT_HEIGHT = 640, 240
+_PLOT_WIDTH, _PLOT_HEIGHT = 640, 300
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,7 @@ class Comparison:
                 raise InputError(f"{given}: has no {RESULT}; name the --out folder of a run that has started")
             if paths.count(path) > 1:
                 raise InputError(f"{given}: is given twice; name different runs")
-        self.names = _short_names(paths)
+        self.names = short_names(paths)
         self.results = [read_result(path) for path in paths]
         self._boards = [{each.split: each for each in scoreboard(result)} for result in self.results]
         self._findings = list(map(findings_of, self.results, paths))
@@ -126,7 +126,7 @@ class Comparison:
         }
 
 
-def _short_names(paths: Sequence[Path]) -> list[str]:
+def short_names(paths: Sequence[Path]) -> list[str]:
     """Return the shortest ends of different paths that tell them apart."""
     depth = 1
     while len({path.parts[-depth:] for path in paths}) < len(paths):

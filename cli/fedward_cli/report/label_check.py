@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from fedward_cli.records import Result
-from fedward_cli.report.rendering import render
-from fedward_protocol.files import replacing
+from fedward_cli.report.rendering import write_private_page
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.findings import read_findings
 from fedward_protocol.label_check.verdicts import NO_FAULT, NOT_COMPARED, WARNINGS, describe_cause, has_learnt
@@ -36,7 +35,7 @@ def label_notes(result: Result) -> Iterator[str]:
         yield f"Hospitals have set cases aside: {', '.join(aside)}. If these were hard cases, the scores are too high."
 
 
-def write_page(source: Path, plan: Plan, site: str, folder: Path) -> Path | None:
+def write_page(source: Path, plan: Plan, site: str, folder: Path, *, is_synthetic: bool = False) -> Path | None:
     """Write a site's page into a folder, and return its path; None if `source` has no findings of this plan.
 
     The trainer is not trusted, so it writes only data. A page of its own could run scripts in the hospital's browser.
@@ -46,15 +45,15 @@ def write_page(source: Path, plan: Plan, site: str, folder: Path) -> Path | None
     if findings is None:
         page.unlink(missing_ok=True)
         return None
-    text = render(
+    write_private_page(
+        page,
         LABELS_PAGE,
         job=plan.job.name,
         site=site,
         findings=findings,
         cause=describe_cause(findings.evidence),
         is_weak=findings.evidence.agreement is not None and not has_learnt(findings.evidence),
-        shown=[each for each in findings.cases if each.pictures],
+        is_synthetic=is_synthetic,
+        pictures_of=lambda case: [(f"data:image/jpeg;base64,{each.jpeg}", each.caption) for each in case.pictures],
     )
-    with replacing(page, mode=0o600) as file:
-        file.write(text.encode())
     return page

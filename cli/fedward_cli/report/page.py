@@ -6,6 +6,7 @@ from pathlib import Path
 
 from fedward_cli.records import (
     REPORT,
+    REPORT_WITHOUT_SCANS,
     Network,
     Result,
     RoundRecord,
@@ -13,27 +14,24 @@ from fedward_cli.records import (
     read_configuration,
     read_result,
     read_rounds,
-    read_warnings,
     shown_metric,
 )
-from fedward_cli.report import charts, data, wording
+from fedward_cli.report import charts, data, overview, wording
 from fedward_cli.report.charts import Line as Line
 from fedward_cli.report.charts import Plot as Plot
 from fedward_cli.report.charts import plot as plot
 from fedward_cli.report.examples import Example as Example
 from fedward_cli.report.examples import read_examples
-from fedward_cli.report.label_check import label_notes, label_warnings
+from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.model_card import read_settings, write_model_card
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
-from fedward_cli.report.scoreboard import cautions, limits, scoreboard
+from fedward_cli.report.scoreboard import limits, scoreboard
 from fedward_cli.report.spreadsheets import write_tables
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
-from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.tasks import commands_for
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.files import write_file
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
@@ -51,27 +49,36 @@ def write_report(out: Path) -> Path:
         InputError: a file is damaged.
     """
     result, records = read_result(out), read_rounds(out)
+    path = out / REPORT
+    write_file(path, _page(out, result, records, with_scans=True))
+    write_tables(out, result, records)
+    write_model_card(out, result, records, scoreboard(result))
+    return path
+
+
+def write_report_without_scans(out: Path) -> Path:
+    """Write a copy of the report that neither shows scans nor links to any, and return its path."""
+    path = out / REPORT_WITHOUT_SCANS
+    write_file(path, _page(out, read_result(out), read_rounds(out), with_scans=False))
+    return path
+
+
+def _page(out: Path, result: Result, records: tuple[RoundRecord, ...], *, with_scans: bool) -> str:
     found = (metrics for metrics in (*(s.metrics for s in result.sites), *(r.metrics for r in records)))
     metric = shown_metric(result.main_metric, (name for metrics in found for name in metrics))
     board = scoreboard(result)
     is_2d = result.task_record is not None and result.task_record.has_2d_regions
-    warnings = read_warnings(out)
-    # The other warnings count the skipped cases, but these do not show whether the job skips any.
-    has_incomplete_cases = any(
-        each.code in (NoticeCode.CHANNEL_MISSING, NoticeCode.CHANNELS_DIFFER) for each in warnings
-    )
     baselines = read_baselines(out)
-    text = render(
+    return render(
         "report.html",
         result=result,
         commands=commands_for(result.task) if result.task else None,
         trained=result.network or Network(),
         metric=metric,
         board=board,
-        label_warnings=list(label_warnings(result)),
-        label_notes=list(label_notes(result)),
-        weaknesses=list(weaknesses(board, result)),
-        cautions=list(cautions(board)),
+        findings=findings_of(result, out),
+        label_pages=lambda finding: label_pages(finding, out) if with_scans else {},
+        overview=overview,
         limits=list(limits(board, result)),
         charts=charts,
         subgroups=list(subgroup_sections(result)),
@@ -81,21 +88,13 @@ def write_report(out: Path) -> Path:
         plots=_plots(metric, result, records) if result.rounds_planned else [],
         baselines=baselines,
         arms=data.compare(result, baselines, metric),
-        examples=read_examples(out, is_2d=is_2d),
+        examples=read_examples(out, is_2d=is_2d) if with_scans else [],
         is_2d=is_2d,
-        warnings=warnings,
         configuration=read_configuration(out),
         filters=data.filters(records),
         timings=data.timings(records),
         stages=data.STAGES,
-        troubles=data.troubles(result, with_skipped=not warnings or has_incomplete_cases),
-        explain=data.explain,
     )
-    path = out / REPORT
-    write_file(path, text)
-    write_tables(out, result, records)
-    write_model_card(out, result, records, board)
-    return path
 
 
 def _plots(metric: str, result: Result, records: tuple[RoundRecord, ...]) -> list[Plot]:

@@ -1,13 +1,16 @@
-"""Fill the templates of reports."""
+"""Fill the templates of the pages and of the model card."""
 
 from __future__ import annotations
 
 from datetime import timedelta
+from pathlib import Path
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
 
+from fedward_cli.errors import visible
 from fedward_cli.report import between_sites, classifier, guarantees, wording
 from fedward_cli.report.table import escape_markdown
+from fedward_protocol.files import replacing
 
 
 def render(template: str, **values: object) -> str:
@@ -21,9 +24,17 @@ def render(template: str, **values: object) -> str:
         keep_trailing_newline=True,
     )
     environment.filters["duration"] = lambda seconds: str(timedelta(seconds=round(seconds)))
+    environment.filters["visible"] = visible
     environment.filters["md"] = escape_markdown
     environment.globals["wording"] = wording
     environment.globals["guarantees"] = guarantees
     environment.globals["classifier"] = classifier
     environment.globals["between_sites"] = between_sites
     return environment.get_template(template).render(**values)
+
+
+def write_private_page(path: Path, template: str, **values: object) -> None:
+    """Write a page that has scans and names of cases, so that only its owner can read it."""
+    text = render(template, **values)
+    with replacing(path, mode=0o600) as file:
+        file.write(text.encode())

@@ -62,7 +62,7 @@ def for_patients(subject: Subject, account: Account) -> list[Row]:
         (
             "Kept outside",
             "The hub keeps models and scores until the researcher deletes the job. Recipients can keep and pass on "
-            'their copies. Only a promise under "Retention" limits this, and Fedward cannot enforce it.',
+            "their copies. Only the researcher's promise on retention limits this, and Fedward cannot enforce it.",
         ),
     ]
 

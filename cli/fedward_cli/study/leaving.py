@@ -88,7 +88,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
 
 
 def _groups(min_cases: int, counted: str) -> str:
-    return f"no noise; of {min_cases} or more {counted}" if min_cases > 1 else "none"
+    return f"no noise; of {min_cases} or more {counted}" if min_cases > 1 else "no noise, and no smallest group"
 
 
 def _noisy_scores(account: Account) -> Iterator[Leaving]:
@@ -152,10 +152,10 @@ def _protection_of_updates(account: Account) -> str:
     if allowance.is_masked:
         parts.append(f"the hub sees only a sum of {summed_sites(plan.rounds.quorum, len(plan.training_sites))}")
     else:
-        parts.append("the hub sees yours alone")
+        parts.append("the hub can read your individual update")
     if plan.model.local:
         parts.append("some layers stay here")
-    return "; ".join(parts) if len(parts) > 1 or allowance.is_masked else f"none; {parts[0]}"
+    return "; ".join(parts) if len(parts) > 1 or allowance.is_masked else f"no noise; {parts[0]}"
 
 
 def _describe_training(account: Account) -> str:

@@ -34,10 +34,11 @@ def visible(code: str) -> str:
 
 def first_sheet_as_text(review: Review) -> str:
     """Return the sheet that is signed."""
-    lines = [plain(f"{review.job} at {review.site}: {review.state}")]
+    lines = [plain(f"{review.job} at {review.site}: {review.state}"), textwrap.fill(plain(review.purpose), _WIDTH)]
     for heading, text in review.opening:
         lines += ["", heading, textwrap.fill(plain(text), _WIDTH, initial_indent="  ", subsequent_indent="  ")]
-    lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
+    if review.has_statement:
+        lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
     lines += ["", "What it means for your patients", *_rows(review.for_patients)]
     if review.open_points:
         lines += ["", "Before you sign", *_bullets(review.open_points)]

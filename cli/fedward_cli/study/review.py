@@ -38,6 +38,7 @@ class Review:
         opening: the three statements with which the first sheet begins.
         for_patients: the first sheet's account of protection and retention.
         open_points: what to settle before signing.
+        purpose: one sentence with what the job does.
     """
 
     job: str
@@ -55,6 +56,12 @@ class Review:
     opening: Sequence[Row] = ()
     for_patients: Sequence[Row] = ()
     open_points: Sequence[str] = ()
+    purpose: str = ""
+
+    @property
+    def has_statement(self) -> bool:
+        """Whether the researcher has stated anything. If not, an open point says so."""
+        return any(text != first_sheet.NOT_STATED for _, text in self.statement)
 
 
 def review(subject: Subject) -> Review:
@@ -98,7 +105,20 @@ def review(subject: Subject) -> Review:
         opening=first_sheet.opening(account),
         for_patients=[("Data", _data(subject)), *first_sheet.for_patients(subject, account)],
         open_points=list(_open_points(subject, account, len(warnings))),
+        purpose=_purpose(account),
     )
+
+
+def _purpose(account: Account) -> str:
+    plan = account.plan
+    verb = "train" if account.sends_updates else "test"
+    data = f'your data set "{plan.data.dataset}"'
+    commands = commands_of(plan)
+    if commands is None or account.is_foreign:
+        return (
+            f"This job runs the researcher's own program on {data}, to {verb} a model whose task Fedward cannot check."
+        )
+    return f"This job uses {data} to {verb} a model that {commands.purpose(plan, _listed)}."
 
 
 def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[str]:
@@ -232,7 +252,6 @@ def _warnings(subject: Subject, account: Account, compared: Comparison | None) -
     yield from budgets.problems(subject, account)
     if account.sends_updates:
         yield from _warnings_about_learning(subject, account)
-    yield from _gaps_in_statement(plan)
 
 
 def _risks(subject: Subject, account: Account) -> Iterator[str]:

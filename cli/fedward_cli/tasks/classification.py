@@ -24,6 +24,10 @@ def _classes(plan: Plan, listed: Callable[[list[str]], str]) -> str:
     return f"Classes: {listed([classifier.show_target(target) for target in plan.data.targets or ()])}"
 
 
+def _purpose(plan: Plan, listed: Callable[[list[str]], str]) -> str:
+    return f"predicts {listed([target.name for target in plan.data.targets or ()])} from a scan"
+
+
 def _cautions(plan: Plan) -> list[str]:
     if not classifier.has_exact_head(plan):
         return []
@@ -64,6 +68,7 @@ def _write_bundle(folder: Folder, plan: Plan, thresholds: Thresholds) -> None:
 COMMANDS = TaskCommands(
     settings=_settings,
     labels=_classes,
+    purpose=_purpose,
     describe=_describe,
     write_bundle=_write_bundle,
     prediction="a row of predictions.csv",

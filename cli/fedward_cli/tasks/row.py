@@ -29,6 +29,7 @@ class TaskCommands:
         write_bundle: writes the delivered model in the form in which it is passed on.
         prediction: what `fedward predict` writes for each scan.
         prediction_folder: the name that is suggested for its `--out`.
+        purpose: returns the words after "a model that", given a function that lists names.
         cautions: returns what its updates reveal without noise, if more is known of that than for any update.
         unused_fields: returns the paths of fields that apply to the task, but have no effect on this plan.
         footprint: estimates what preparing a scan takes, given the share that is not zero; None without an estimate.
@@ -43,6 +44,7 @@ class TaskCommands:
     write_bundle: Callable[[Folder, Plan, Thresholds], None]
     prediction: str
     prediction_folder: str = "results"
+    purpose: Callable[[Plan, Callable[[list[str]], str]], str] = lambda *_: "predicts your labels from scans"
     cautions: Callable[[Plan], list[str]] = lambda _: []
     unused_fields: Callable[[Plan], set[str]] = lambda _: set()
     footprint: Callable[[ScanSize, Plan, float], Footprint] | None = None

@@ -10,7 +10,7 @@ from fedward_autoconfig.footprint import segmentation_footprint
 from fedward_cli.records import Segmentation
 from fedward_cli.tasks.row import TaskCommands, Thresholds
 from fedward_protocol.plan import Plan
-from fedward_protocol.scores.brats import is_brats
+from fedward_protocol.scores.brats import is_brats, spelt_out
 
 if TYPE_CHECKING:
     from fedward_cli.folders.run import Folder
@@ -22,6 +22,10 @@ def _settings(plan: Plan) -> str:
 
 def _outlines(plan: Plan, listed: Callable[[list[str]], str]) -> str:
     return f"Outlines: {listed(list(plan.data.regions or ['tumour']))}"
+
+
+def _purpose(plan: Plan, listed: Callable[[list[str]], str]) -> str:
+    return f"outlines these structures in scans: {listed(spelt_out(plan.data.region_names))}"
 
 
 def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:
@@ -50,6 +54,7 @@ def _write_bundle(folder: Folder, plan: Plan, _: Thresholds) -> None:
 COMMANDS = TaskCommands(
     settings=_settings,
     labels=_outlines,
+    purpose=_purpose,
     describe=_describe,
     write_bundle=_write_bundle,
     prediction="a label map",

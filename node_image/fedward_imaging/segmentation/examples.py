@@ -14,11 +14,11 @@ from fedward_imaging.datasets.discovery.layouts import Case, Folder, region_name
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.outlines import as_pixels, clearest_view, views_of
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
 from fedward_imaging.segmentation.validation import score_segmentation
-from fedward_imaging.survey.slices import grey_picture
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
@@ -30,7 +30,9 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     The .npz file has `regions`, their names; `labels`, "case 1" and so on, because a case's own name may be a
     patient's; and for case i:
 
-    image_i: (X, Y), the first channel, 0 to 1.
+    image_i: (X, Y), the channel that shows the truth most clearly, 0 to 1.
+    channel_i: its name, if there was a choice.
+    colours_i: (3, X, Y), 0 to 255; only for a colour picture.
     truth_i, prediction_i: boolean (regions, X, Y).
     spacing_i: millimetres along X and Y.
     dice_i: of the whole case, mean over regions; NaN if it has none.
@@ -56,15 +58,20 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
 def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
     scan = read_case(folder, case, wanted_channels(plan.data))
     truth, parts = label_parts(scan, folder, plan)
-    shown = next(index for index, channel in enumerate(scan.image) if channel.any())  # it may lack the first
     found = segment(network, scan.image, scan.affine, plan)
     spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
     depths = (parts == INSIDE).sum(axis=1, dtype=np.uint16)
     level = int(depths[truth].sum(axis=(0, 1)).argmax())
     regions = parts.T[:, truth[..., level]]
     prediction = np.stack([found.mask(index)[..., level].copy() for index in range(len(regions))])
+    channels = wanted_channels(plan.data)
+    planes = scan.image[..., level]
+    view = clearest_view(planes, channels, np.asarray((regions == INSIDE).any(axis=0)))
+    pixels = as_pixels(planes[views_of(channels)[view]])
     return {
-        "image": np.asarray(grey_picture(scan.image[shown, :, :, level]), np.float32) / 255,
+        **({"colours": pixels} if len(pixels) > 1 else {}),
+        "image": pixels.mean(axis=0, dtype=np.float32) / 255,
+        "channel": np.array(view if len(views_of(channels)) > 1 else ""),
         "truth": regions == INSIDE,
         "prediction": prediction & (regions != UNKNOWN),
         "spacing": spacing[:2],

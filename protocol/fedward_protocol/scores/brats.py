@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 NAMES = {"wt": "whole tumour", "tc": "tumour core", "et": "enhancing tumour"}
 LABELS = NAMES | {"et_present": "enhancing tumour, where present"}
@@ -15,3 +15,8 @@ def is_brats(regions: Iterable[str]) -> bool:
     A region that is neither in the truth nor in the prediction then has a Dice of 1. In other jobs it has no score.
     """
     return set(regions) == set(NAMES)
+
+
+def spelt_out(regions: Sequence[str]) -> list[str]:
+    """Return the names of a job's regions for people."""
+    return [NAMES[region] for region in regions] if is_brats(regions) else list(regions)

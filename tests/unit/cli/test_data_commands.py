@@ -61,9 +61,9 @@ def test_the_page_outlines_a_label_at_the_patients_right_front_in_the_top_left(t
     mask = 0 * liver()
     mask[12:, 8:, 3] = 1
     data("check", site(tmp_path / "north", NAMES[:1], mask), "--html", tmp_path / "page.html")
-    axial, _, _ = re.findall(r'src="data:image/png;base64,(.*?)"', (tmp_path / "page.html").read_text())
+    axial, _, _ = re.findall(r'src="data:image/jpeg;base64,(.*?)"', (tmp_path / "page.html").read_text())
     pixels = np.array(Image.open(io.BytesIO(base64.b64decode(axial))))
-    coloured = np.argwhere(np.ptp(pixels, axis=2))
+    coloured = np.argwhere(np.ptp(pixels, axis=2) > 128)
     assert (coloured.min(axis=0).tolist(), coloured.max(axis=0).tolist()) == ([0, 0], [159, 79])
 
 

@@ -104,3 +104,13 @@ def test_what_the_study_does_not_state_is_marked_above_the_signature():
     found = review(subject(plan_for(study=study), policy(retentionDays=90), digest="a" * 64))
     first, _ = as_html([found]).split("Signature")
     assert (first.count("NOT STATED"), "90 days" in first, found.guarantee in first) == (4, True, False)
+
+
+def test_a_missing_statement_is_reported_once():
+    page = as_html([review(subject(plan_for(study=None)))])
+    assert (page.count("statement lacks"), page.count("NOT STATED")) == (1, 0)
+
+
+def test_the_sheet_says_what_the_model_does_only_for_a_built_in_task():
+    assert head().data.targets[0].name in review(subject(head())).purpose
+    assert "cannot check" in review(subject(head(), image="example.org/own:1")).purpose

@@ -80,15 +80,16 @@ def test_a_complete_run_has_every_section_and_needs_no_network(tmp_path):
     write_record(out / BASELINES, runs.baselines())
     add_example(out, "north")
     page = Page(out)
-    headings = ("Example cases", "Results by hospital", "Training", "Compared with training alone", "What left", "Time")
+    headings = ("Example cases", "Results by hospital", "Compared with training alone", "Time", "What left")
     positions = [page.text.index(heading) for heading in (*headings, "Provenance")]
     assert positions == sorted(positions)
     assert "4 hospitals trained one SegResNet in 6 rounds (0:03:20)." in page.text
     assert "case 1, Dice 0.25" in page.text
     assert not {"script", "link", "iframe", "object", "form", "base"} & {tag for tag, _ in page.elements}
     addresses = [given[name] for _, given in page.elements for name in ("src", "href") if name in given]
+    addresses = [address for address in addresses if not address.startswith("#")]
     assert len(addresses) == 3
-    assert all(address and address.startswith("data:image/png;base64,") for address in addresses)
+    assert all(address and address.startswith("data:image/jpeg;base64,") for address in addresses)
     assert "://" not in page.source
 
 
@@ -127,10 +128,11 @@ def test_the_first_sentence_has_the_state_of_the_run(tmp_path, changes, expected
 def test_a_report_of_many_hospitals_is_readable_and_small(tmp_path):
     names = tuple(f"hospital-{number:02}" for number in range(71))
     missed = tuple(Problem(reason="RoundClosed", site=names[n % 71], round=n) for n in range(1, 300))
-    page = Page(runs.write(tmp_path, runs.result(names, 300, problems=missed), runs.records(names, 300)))
+    result = runs.result(names, 300, problems=missed, sites=runs.site_results(names, 296))
+    page = Page(runs.write(tmp_path, result, runs.records(names, 300)))
     assert len(page.source) < 3_000_000
     assert page.text.count("RoundClosed") == 1
-    assert "and 65 more, 299 times" in page.text
+    assert "and 65 more: These sites trained in only 296 of 300 rounds" in page.text
 
 
 def test_epsilon_is_rated(tmp_path):
@@ -226,7 +228,8 @@ def test_a_large_picture_is_upright_and_any_region_is_outlined(tmp_path):
     sources = [given["src"] for tag, given in Page(out).elements if tag == "img"]
 
     outlined = Image.open(io.BytesIO(base64.b64decode(sources[1].partition(",")[2])))
-    assert (outlined.size, outlined.getbbox()) == ((500, 300), (0, 0, 50, 50))
+    line = outlined.convert("L").point(lambda grey: grey > 64)
+    assert (outlined.size, line.getbbox()) == ((512, 307), (0, 0, 51, 51))
 
 
 @pytest.mark.parametrize(("predicted_at", "aspect"), [(100, 1), (160, 88 / 48)], ids=["inside", "outside the body"])
@@ -241,7 +244,7 @@ def test_an_example_is_cropped_to_the_body_and_all_outlines(tmp_path, predicted_
     sources = [given["src"] for tag, given in Page(out).elements if tag == "img"]
 
     pictures = [Image.open(io.BytesIO(base64.b64decode(source.partition(",")[2]))) for source in sources]
-    assert [picture.width / picture.height for picture in pictures] == pytest.approx([aspect] * 3)
+    assert [picture.size for picture in pictures] == [(512, round(512 / aspect))] * 3
 
 
 @pytest.mark.parametrize(("spacing", "aspect"), [((4.0, 1.0), 1), ((1.0, 1.5), 1 / 6)])
@@ -253,7 +256,7 @@ def test_an_example_keeps_the_proportions_of_the_body(tmp_path, spacing, aspect)
     source = next(given["src"] for tag, given in Page(out).elements if tag == "img")
 
     picture = Image.open(io.BytesIO(base64.b64decode(source.partition(",")[2])))
-    assert picture.width / picture.height == pytest.approx(aspect)
+    assert picture.size == (round(512 * aspect), 512)
 
 
 def test_a_report_that_shows_scans_does_not_claim_that_none_left(tmp_path):
@@ -263,6 +266,33 @@ def test_a_report_that_shows_scans_does_not_claim_that_none_left(tmp_path):
     add_example(out, "north")
 
     assert "No scan left" not in Page(out).text
+
+
+def test_one_flag_writes_a_copy_without_scans(tmp_path, command):
+    add_example(runs.write(tmp_path, runs.result(), runs.records()), "north")
+
+    printed = command("report", tmp_path, "--without-scans").out
+
+    copy = tmp_path / "report-without-scans.html"
+    assert printed.strip() == str(copy)
+    for sign in ("base64", "case 1", "patient data"):
+        assert sign in (tmp_path / "report.html").read_text("utf-8")
+        assert sign not in copy.read_text("utf-8")
+
+
+def test_an_example_in_colour_keeps_its_colours(tmp_path):
+    add_example(runs.write(tmp_path, runs.result()), "north", colours_0=np.full((8, 8, 3), (200, 210, 40)).T)
+
+    source = next(given["src"] for tag, given in Page(tmp_path).elements if tag == "img")
+
+    picture = Image.open(io.BytesIO(base64.b64decode(source.partition(",")[2])))
+    assert picture.getpixel((9, 9)) == pytest.approx((200, 210, 40), abs=2)
+
+
+def test_synthetic_scans_are_not_called_patient_data(tmp_path):
+    add_example(runs.write(tmp_path, runs.result(synthetic=True)), "north")
+    text = Page(tmp_path).text
+    assert ("synthetic" in text, "patient data" in text) == (True, False)
 
 
 def test_a_report_makes_no_claim_about_what_the_researchers_own_code_sent(tmp_path):

@@ -93,7 +93,7 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     notices = notice_about(
         [scan.name for scan in others if scan.files[0] not in tests],
         NoticeCode.FILES_UNUSED,
-        "images have no mask, nor has any that is named like them, so they are left out",
+        "images have no mask, so they are left out",
         'If they are cases, name their masks after them, or give "scanPath" and "maskPath" in dataset.json.',
     )
     notices += stray_mask_notices(root, [path for path in pairing.masks if path not in pairing.partners])

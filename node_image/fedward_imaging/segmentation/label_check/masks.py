@@ -29,6 +29,7 @@ from fedward_imaging.segmentation.undrawn import with_undrawn_absorbed
 from fedward_imaging.slice_gaps import slicing_axis
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import Plan
+from fedward_protocol.scores.brats import spelt_out
 
 
 def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Item]]) -> tuple[list[Doubt], Evidence]:
@@ -72,8 +73,9 @@ def _compare_case(
     region = int(region_doubts(comparison).argmax())
     membership = parts[:, region][truth]
     predicted = found.mask(region) & (membership != UNKNOWN)
-    sections = _sections(membership == INSIDE, predicted, names[region], case["origin"].spacing)
-    note = note_of(comparison, names, is_flat=truth.shape[2] == 1)
+    titles = spelt_out(names)
+    sections = _sections(membership == INSIDE, predicted, titles[region], case["origin"].spacing)
+    note = note_of(comparison, titles, is_flat=truth.shape[2] == 1)
     return listed, comparison, Doubt(listed, doubt_of(comparison), note, sections)
 
 

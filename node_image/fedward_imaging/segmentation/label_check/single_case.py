@@ -42,12 +42,11 @@ def note_of(found: Comparison, names: Sequence[str], *, is_flat: bool) -> str:
     if found.skips_slices:
         return "The mask has empty slices between drawn ones."
     clear = {repair: trial for repair, trial in found.trials.items() if is_clear(repair, trial)}
-    notes = [_difference(found, names)]
     if clear:
         repair = max(clear, key=lambda each: clear[each].gain * clear[each].regions)
         scores = f"Dice {clear[repair].after:.2f} instead of {clear[repair].before:.2f}"
-        notes.append(f"The mask would fit better {_describe(repair, names, is_flat)} ({scores}).")
-    return " ".join(filter(None, notes))
+        return f"The mask would fit better {_describe(repair, names, is_flat)} ({scores})."
+    return _difference(found, names)
 
 
 def _difference(found: Comparison, names: Sequence[str]) -> str:
@@ -56,7 +55,7 @@ def _difference(found: Comparison, names: Sequence[str]) -> str:
     if np.isnan(dice) or dice >= _AGREES:
         return ""
     if not found.drawn[region]:
-        return f"The model finds {name}, but none is drawn."
+        return f"The model finds {name}, but the mask has none."
     if not found.predicted[region]:
         return f"The model finds no {name}. Either it misses it, or the mask belongs to another scan."
     ratio = found.drawn[region] / found.predicted[region]

@@ -1,0 +1,59 @@
+"""The texts of the report's first screen: how good the model is, where, and what joining has gained."""
+
+from __future__ import annotations
+
+from fedward_cli.records import Result, Score
+from fedward_cli.report import wording
+from fedward_cli.report.scoreboard import SplitScores
+from fedward_cli.report.table import UNKNOWN, Table
+from fedward_protocol.scores.known_metrics import known_metric
+
+
+def scale(score: Score, result: Result) -> str:
+    """Return which values of a score are good; empty if that is unknown."""
+    direction = result.direction_of(score.metric)
+    known = known_metric(score.metric)
+    if direction and known and known.limits and result.is_built_in:  # a program may report per cent
+        return f"A perfect model scores {known.limits[direction > 0]:g}."
+    return {1: "Higher is better.", -1: "Lower is better."}.get(direction, "")
+
+
+def by_hospital(split: SplitScores) -> Table:
+    """Return a row for each site: its main score, and the difference from the model that it trained alone."""
+    gains = _gains_by_site(split)
+    rows = []
+    for site in split.sites:
+        score = split.get(site, *split.main)
+        difference = _value(gains[site]) + "*" * _may_be_chance(gains[site]) if site in gains else UNKNOWN
+        rows.append([site, wording.size(score) if score else UNKNOWN, _value(score), difference])
+    return Table(["site", "scored on", wording.title(split.main[0]), "vs. alone"], rows).without_empty_columns()
+
+
+def footnote(split: SplitScores) -> str:
+    """Return the explanation of the mark in `by_hospital`, if it has one."""
+    return "* This difference may be chance." if any(map(_may_be_chance, _gains_by_site(split).values())) else ""
+
+
+def gain(split: SplitScores) -> str:
+    """Return a sentence that compares the model with those trained alone; empty if none was."""
+    gains = split.gains()
+    overall = gains[0] if len(gains) == 1 else next((each for each in gains if not each.site), None)
+    if overall is None:
+        return ""
+    where = f" at {overall.site}" if overall.site else ""
+    difference = f"{split.name(overall.metric, overall.label)} {wording.figure(overall)}"
+    return f"Against training alone{where}, the result is {split.verdict(overall)}: {difference}."
+
+
+def _gains_by_site(split: SplitScores) -> dict[str, Score]:
+    return {each.site: each for each in split.gains() if each.site and (each.metric, each.label) == split.main}
+
+
+def _may_be_chance(difference: Score) -> bool:
+    return difference.low is None or difference.high is None or difference.low <= 0 <= difference.high
+
+
+def _value(score: Score | None) -> str:
+    if score is None:
+        return UNKNOWN
+    return f"{wording.APPROXIMATELY if score.error_bound else ''}{wording.number(score.value, score)}"
