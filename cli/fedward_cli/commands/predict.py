@@ -44,9 +44,9 @@ def predict(
 
     fedward predict run new-scans --out results
 
-    A segmentation writes volumes.csv and a label map on each scan's own grid, and for a DICOM series a DICOM-SEG. A
-    classifier writes predictions.csv. A result that needs a look gets a note there. Exits with 1 if a scan failed;
-    the others are still written.
+    A segmentation writes a label map on each scan's own grid, volumes.csv, the page outlines.html, and for a DICOM
+    series a DICOM-SEG. A classifier writes predictions.csv. A result that needs a look gets a note in the table. Exits
+    with 1 if a scan failed; the others are still written.
     """
     require("node", "fedward predict")
     from fedward_cli.folders.trained_model import open_model

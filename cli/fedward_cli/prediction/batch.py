@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,21 +14,28 @@ from rich.progress import MofNCompleteColumn, Progress
 
 from fedward_autoconfig.draft import show_names
 from fedward_cli.errors import InputError, printable
+from fedward_cli.folders.synthetic import is_synthetic
 from fedward_cli.folders.trained_model import TrainedModel
 from fedward_cli.prediction.dicom_inputs import DicomCase, find_dicom
 from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
 from fedward_cli.prediction.output import Output, first_file
+from fedward_cli.prediction.page import OutlinesPage
 from fedward_imaging.datasets.cases import Unused
 from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs
 from fedward_imaging.datasets.discovery.layouts import Case, wanted_channels
 from fedward_imaging.datasets.discovery.unlabelled import find_scans, with_distinct_names, with_incomplete_scans
 from fedward_imaging.dicom.results import Algorithm
+from fedward_imaging.outlines import views_of
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError
 
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Predictor
+
+_MOST_ERRORS = 10
+_MOST_NAMES = 3
+_SECONDS_BETWEEN_LINES = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,18 +53,29 @@ class Inputs:
     account: Account
     dicom_files: int
 
-    def show(self, console: Console) -> None:
-        """Print what each file is read as. An image that cannot be read gets a warning, as it has no result."""
+    @property
+    def files(self) -> str:
+        """What the files that are used were read as."""
         read = [str(group) for group in self.account.files if group.role is not Role.UNUSED]
         if self.dicom_files:
             read.append(f"{self.dicom_files} DICOM file{'' if self.dicom_files == 1 else 's'}")
-        typer.echo(printable(f"files: {', '.join(read)}"))
+        return ", ".join(read)
+
+    @property
+    def omissions(self) -> list[str]:
+        """The warnings, with one for images that cannot be read and so have no result."""
+        unread = [group for group in self.account.groups(Role.UNUSED) if group.why == Unused.FORMAT]
+        return [f"no result for {group}; convert such files, as to PNG or NIfTI" for group in unread] + self.warnings
+
+    def show(self, console: Console, channels: Sequence[str]) -> None:
+        """Print what a user may not expect: files without a result, and an order of channels that no name gives."""
+        is_named = (name.lower() in each.path.name.lower() for case in self.cases for name, each in case.images.items())
+        if len(views_of(channels)) > 1 and not all(is_named):
+            typer.echo(printable(f"channels: {', '.join(channels)}"))
         for group in self.account.groups(Role.UNUSED):
-            if group.why == Unused.FORMAT:
-                print_line(console, f"warning: no result for {group}; convert such files, as to PNG or NIfTI")
-            else:
+            if group.why != Unused.FORMAT:
                 typer.echo(printable(f"unused: {group}"))
-        for warning in self.warnings:
+        for warning in self.omissions:
             print_line(console, f"warning: {warning}")
 
 
@@ -70,7 +89,7 @@ def predict_all(
     rules: Path | None = None,
     rtstruct: bool = False,
 ) -> bool:
-    """Write a label map for each scan, and a DICOM-SEG for DICOM; return whether every scan has one.
+    """Write a label map for each scan, a DICOM-SEG for DICOM, and a page; return whether every scan has a result.
 
     With `rtstruct`, DICOM also gets an RT Structure Set.
 
@@ -83,46 +102,69 @@ def predict_all(
         raise InputError("--rtstruct: needs the scans as DICOM, and the inputs have none; give their export")
     output = Output(out, cases, overwrite=overwrite, rtstruct=rtstruct)
     console = Console(stderr=True)
-    typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
-    typer.echo(printable(f"labels: {show_values(labels.values)} (from {labels.source})"))
+    channels = wanted_channels(model.plan.data)
     for warning in labels.warnings:
         print_line(console, f"warning: {warning}")
-    found.show(console)
+    found.show(console, channels)
     predictor = _load(model, labels, console)
     algorithm = identify(model.weights)
     output.begin()
 
-    written = 0
+    page = OutlinesPage(channels)
+    failed = 0
     for case in with_progress(cases, console, predictor.device.type):
-        written += _predict(predictor, algorithm, case, output, console)
-    typer.echo(f"wrote {written} of {len(cases)} label maps to {out}\nvolumes: {output.table}")
+        if cause := _predict(predictor, algorithm, case, output, page):
+            failed += 1
+            show_failure(console, case, cause, failed)
+    written = len(cases) - failed
+
+    are_synthetic = all(map(is_synthetic, inputs))
+    values = show_values(labels.values)
+    facts = {"files": found.files, "channels": ", ".join(channels), "label values": f"{values} (from {labels.source})"}
+    warnings = [*labels.warnings, *predictor.assumptions, *found.omissions]
+    page.write(output.page, facts, warnings, predictor.gaps, is_synthetic=are_synthetic)
+
+    for assumption in predictor.assumptions:
+        typer.echo(printable(assumption))
+    of_what = " of synthetic scans" if are_synthetic else ""
+    typer.echo(f"wrote {written} of {len(cases)} label maps{of_what} to {out}, with {output.table.name}")
     if segs := sum(output.seg_of(case).exists() for case in cases):
         typer.echo(f"DICOM-SEG, for research only: {segs} in {out / '*.seg.dcm'}")
     if sets := sum(path.exists() for path in map(output.rtstruct_of, cases) if path):
         typer.echo(f"RT Structure Sets, for research only: {sets} in {out / '*.rtstruct.dcm'}")
     show_doubts(output.noted, written, predictor.gaps)
-    return written == len(cases)
+    typer.echo(f"open {output.page}{'' if are_synthetic else ' (it shows the scans)'}")
+    return not failed
 
 
 def show_doubts(noted: Sequence[str], written: int, gaps: Sequence[str]) -> None:
-    """Print what could not be checked, and then how many results need a look."""
+    """Print how many results need a look, and whether a check was missing."""
     if not written:
         return
-    for gap in gaps:
-        typer.echo(printable(gap))
     if noted:
-        typer.echo(printable(f"{len(noted)} of {written} results need a look (see their note): {show_names(noted)}"))
+        count = f"{len(noted)} of {written} results {'needs' if len(noted) == 1 else 'need'} a look"
+        caveat = "; not every check was possible" if gaps else ""
+        typer.echo(printable(f"{count}: {show_names(noted, _MOST_NAMES)}{caveat}"))
     else:
-        caveat = "not every check was possible" if gaps else "a result without a note can still be wrong"
-        typer.echo(f"0 of {written} results have a note, but {caveat}")
+        typer.echo(f"no result has a note{', but not every check was possible' if gaps else ''}")
+
+
+def show_failure(console: Console, case: Case, cause: str, number: int) -> None:
+    """Print why a scan failed, unless many have failed before it."""
+    if number <= _MOST_ERRORS:
+        print_line(console, f"error: {first_file(case)}: {cause}")
+    elif number == _MOST_ERRORS + 1:
+        print_line(console, "error: more scans have failed; the table's column note has each cause")
 
 
 def with_progress(cases: Sequence[Case], console: Console, device: str) -> Iterator[Case]:
-    """Yield the scans, with a progress bar in a terminal and else a line for each."""
+    """Yield the scans, with a progress bar in a terminal and else a line each minute."""
+    last_line = time.monotonic()
     columns = (*Progress.get_default_columns(), MofNCompleteColumn())
     with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
         for number, case in enumerate(progress.track(cases, description=f"predicting on {device}"), 1):
-            if not console.is_terminal:
+            if not console.is_terminal and time.monotonic() - last_line >= _SECONDS_BETWEEN_LINES:
+                last_line = time.monotonic()
                 print_line(console, f"{number}/{len(cases)} {case.name}")
             yield case
 
@@ -161,7 +203,8 @@ def _load(model: TrainedModel, labels: Labels, console: Console) -> Predictor:
         raise InputError(f"{model.weights}: {error}; copy the whole model from its run again") from error
 
 
-def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Output, console: Console) -> bool:
+def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Output, page: OutlinesPage) -> str:
+    """Write the results of a scan, and return why it failed; empty if it did not."""
     try:
         if isinstance(case, DicomCase):
             prediction = predict_series(predictor, case, algorithm, output.seg_of(case), output.rtstruct_of(case))
@@ -170,12 +213,11 @@ def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Out
         output.add(case, prediction)
     except Exception as error:  # noqa: BLE001 - torch and MONAI raise anything, and the other scans must go on
         cause = cause_of(error)
-        print_line(console, f"error: {first_file(case)}: {cause}")
         output.add_failure(case, cause)
-        return False
-    for warning in prediction.warnings:
-        print_line(console, f"warning: {first_file(case)}: {warning}")
-    return True
+        page.add_failure(case.name, cause)
+        return cause
+    page.add(case.name, prediction)
+    return ""
 
 
 def cause_of(error: BaseException) -> str:

@@ -13,7 +13,7 @@ from rich.console import Console
 
 from fedward_cli.errors import InputError, printable
 from fedward_cli.folders.trained_model import TrainedModel
-from fedward_cli.prediction.batch import cause_of, find_inputs, print_line, show_doubts, with_progress
+from fedward_cli.prediction.batch import cause_of, find_inputs, print_line, show_doubts, show_failure, with_progress
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.dicom_results import as_files
 from fedward_cli.prediction.options import Options
@@ -42,10 +42,9 @@ def predict(model: TrainedModel, options: Options) -> bool:
     found = find_inputs(model, options.inputs, options.rules)
     cases = _named_after_files(found.cases)
     console = Console(stderr=True)
-    typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
     for line in _decision_rules(model):
         typer.echo(printable(line))
-    found.show(console)
+    found.show(console, model.plan.data.modalities)
     predictor = _load(model, console)
 
     header = ["case", *_columns(model.plan.data.targets or ()), "scan", "note"]
@@ -55,22 +54,24 @@ def predict(model: TrainedModel, options: Options) -> bool:
     table.unlink(missing_ok=True)  # an interrupted call must not leave the results of another model
     with replacing(table) as file:
         file.write(_encoded(header))
-        for case in with_progress(cases, console, predictor.device.type):
+        for number, case in enumerate(with_progress(cases, console, predictor.device.type), 1):
             try:
                 prediction = _predict(predictor, case, options.out)
             except Exception as error:  # noqa: BLE001 - torch raises anything, and the other scans must go on
-                print_line(console, f"error: {first_file(case)}: {cause_of(error)}")
+                show_failure(console, case, cause_of(error), number - written)
                 empty = [None] * (len(header) - 3)
                 file.write(_encoded([case.name, *empty, first_file(case), f"failed: {cause_of(error)}"]))
                 continue
-            for warning in prediction.warnings:
-                print_line(console, f"warning: {first_file(case)}: {warning}")
             file.write(_encoded([case.name, *_cells(prediction), first_file(case), ". ".join(prediction.warnings)]))
             written += 1
             if prediction.warnings:
                 noted.append(case.name)
     typer.echo(f"classified {written} of {len(cases)} scans, for research only: {table}")
+    for gap in predictor.gaps if written else ():
+        typer.echo(printable(gap))
     show_doubts(noted, written, predictor.gaps)
+    if noted:
+        typer.echo("the table's column note has the reasons")
     return written == len(cases)
 
 

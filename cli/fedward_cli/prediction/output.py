@@ -1,4 +1,4 @@
-"""The --out folder of `fedward predict`: a label map for each scan, and a table of volumes."""
+"""The --out folder of `fedward predict`: a label map for each scan, a table of volumes and a page of outlines."""
 
 from __future__ import annotations
 
@@ -38,8 +38,9 @@ class Output:
         self.noted: list[str] = []
         self._has_rtstruct = rtstruct
         self.table = folder / "volumes.csv"
+        self.page = folder / "outlines.html"
         results = [folder / f"{case.name}{ending}" for case in cases for ending in _ENDINGS]
-        self._earlier = [path for path in (*results, self.table) if path.exists()]
+        self._earlier = [path for path in (*results, self.table, self.page) if path.exists()]
         self._protect([file for case in cases for file in case.files if file.exists()])
         if self._earlier and not overwrite:
             raise InputError(f"{self._earlier[0]}: exists already; choose another --out, or add --overwrite")

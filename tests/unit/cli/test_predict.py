@@ -1,5 +1,6 @@
 """`fedward predict`: where model and label values come from, and what happens to bad input."""
 
+import html
 import inspect
 import json
 import re
@@ -49,6 +50,10 @@ def untrained(plan, folder):
 @pytest.fixture
 def run(tmp_path):
     return untrained(models.organ_plan(values=models.VALUES, spacing=[2, 2, 2]), tmp_path)
+
+
+def page(out):
+    return html.unescape((out / "outlines.html").read_text("utf-8"))
 
 
 def values(out):
@@ -134,8 +139,10 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     assert "NaN" in notes["holes"]
     assert "Hounsfield" in notes["raw"]
     assert "trained at 2 × 2 × 2 mm" in notes["fine"]
-    printed = capsys.readouterr().err
-    assert all(f"raw.nii.gz: {warning}" in printed for warning in notes["raw"].split(". "))
+    assert all(warning.lower() in page(tmp_path / "out").lower() for warning in notes["raw"].split(". "))
+    printed = capsys.readouterr()
+    assert "5 of 5 results need a look" in printed.out
+    assert len((printed.out + printed.err).splitlines()) == 3
 
 
 def test_every_file_among_the_inputs_is_accounted_for(run, tmp_path, capsys):
@@ -146,7 +153,7 @@ def test_every_file_among_the_inputs_is_accounted_for(run, tmp_path, capsys):
     assert predict(run, "scans", "--out=out", "--label=spleen=1") == 0
 
     printed = capsys.readouterr()
-    assert "files: 1 scan file (a.nii.gz)" in printed.out
+    assert "1 scan file (a.nii.gz)" in page(tmp_path / "out")
     assert "unused: 1 file taken for masks: masks/a.nii.gz" in printed.out
     assert "unused: 1 file of another kind: notes.pdf" in printed.out
     assert "warning: no result for 1 file in a format that is not read: photo.webp" in printed.err
@@ -165,8 +172,10 @@ def test_a_model_without_profiles_gives_a_confidence_and_states_what_it_cannot_c
     folders.save(tmp_path / "scans/a.nii.gz", models.draw()[0], np.eye(4))
     assert predict(run, "scans", "--out=out") == 0
     assert all(0 < float(row["confidence"]) < 1 for row in table(tmp_path / "out"))
-    *_, kind, limit, geometry, _ = (line.partition(":")[0] for line in capsys.readouterr().out.splitlines())
-    assert (kind, limit, geometry) == ("not checked", "not calibrated", "not known")
+    assert all(gap in page(tmp_path / "out").lower() for gap in ("not checked:", "not calibrated:", "not known:"))
+    printed = capsys.readouterr().out
+    assert "not known: the geometry" in printed
+    assert "not every check was possible" in printed
 
 
 def test_a_time_series_is_refused_with_a_remedy_that_needs_no_other_model(run, tmp_path):
@@ -175,9 +184,9 @@ def test_a_time_series_is_refused_with_a_remedy_that_needs_no_other_model(run, t
     assert "each time point as a file" in table(tmp_path / "out")[0]["note"]
 
 
-def test_organs_that_cover_each_other_get_a_warning(run, capsys):
+def test_organs_that_cover_each_other_get_a_warning(run, tmp_path):
     assert predict(run, "scans", "--out=out") == 0
-    assert "cover much of spleen, Liver_lobe in" in capsys.readouterr().err
+    assert "cover much of spleen, Liver_lobe in" in page(tmp_path / "out")
 
 
 def test_results_are_replaced_only_on_request_and_inputs_never(run, tmp_path):

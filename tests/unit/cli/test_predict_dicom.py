@@ -55,7 +55,9 @@ def test_rules_choose_the_channels_and_the_seg_equals_the_result_for_nifti(capsy
     assert predict(model, "study", "nifti", "--out=out", "--rules=rules.yaml") == 0
     assert np.array_equal(label_map("out/study_series5.seg.dcm", series), voxels("out/a.nii.gz"))
     printed = capsys.readouterr().out
-    assert f"files: 2 scan files (nifti/*.nii.gz), {2 * len(series)} DICOM files" in printed
+    assert f"2 scan files (nifti/*.nii.gz), {2 * len(series)} DICOM files" in Path("out/outlines.html").read_text(
+        "utf-8"
+    )
     assert "unused" not in printed
     seg = highdicom.seg.segread("out/study_series5.seg.dcm")
     assert [segment.SegmentLabel for segment in seg.SegmentSequence] == list(models.REGIONS)
@@ -107,6 +109,7 @@ def test_a_broken_series_fails_alone_and_scouts_and_previews_are_left_out():
     assert {path.name for path in Path("out").iterdir()} == {
         "=1+1_series1.nii.gz",
         "=1+1_series1.seg.dcm",
+        "outlines.html",
         "volumes.csv",
     }
     notes = {row["case"]: row["note"] for row in table(Path("out"))}

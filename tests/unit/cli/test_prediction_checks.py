@@ -95,9 +95,9 @@ def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(
     assert UNFAMILIAR in notes["stripes"]
     assert "confidence of lesion" in notes["case19"]
     assert study.metrics["was_poor"] == study.metrics["was_doubted"] == study.metrics["was_poor_and_doubted"] == [1, 5]
-    *_, table, last = capsys.readouterr().out.splitlines()
-    assert table.startswith("volumes:"), "no check is missing"
-    assert last.startswith("2 of 3 results need a look")
+    _, doubts, _ = capsys.readouterr().out.splitlines()
+    assert doubts.startswith("2 of 3 results need a look")
+    assert "not every check" not in doubts
 
 
 def test_monai_loads_a_bundle_with_profiles(study):

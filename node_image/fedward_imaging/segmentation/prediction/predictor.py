@@ -16,6 +16,7 @@ from fedward_autoconfig.draft import show_names
 from fedward_imaging.datasets.discovery.layouts import Case, region_names, wanted_channels
 from fedward_imaging.datasets.discovery.unlabelled import read_images
 from fedward_imaging.datasets.splits.notices import FINDINGS
+from fedward_imaging.datasets.voxels.scans import Images
 from fedward_imaging.doubts.buffers import read_profiles
 from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE
 from fedward_imaging.doubts.scan_check import ScanCheck
@@ -63,6 +64,7 @@ class Prediction:
 
     Attributes:
         masks: by region, a function that returns all its voxels, also those that others cover.
+        scan: as it was read, on the axes of `labels`.
     """
 
     labels: NDArray[Any]
@@ -70,6 +72,7 @@ class Prediction:
     sizes: list[RegionSize]
     warnings: list[str]
     masks: Mapping[str, Callable[[], NDArray[np.bool_]]] = field(default_factory=dict)
+    scan: Images | None = None
 
 
 class Predictor:
@@ -82,7 +85,8 @@ class Predictor:
         warn: receives the reason why a GPU is not used.
 
     Attributes:
-        gaps: the checks that this model lacks, or that are not calibrated, and what the scans so far have lacked.
+        gaps: the checks that this model lacks, or that are not calibrated.
+        assumptions: what had to be assumed about the scans so far.
 
     Raises:
         RefusedError: the network cannot be built, or the weights are not its own.
@@ -95,6 +99,7 @@ class Predictor:
         self._device = PredictionDevice(warn)
         reuse_freed_memory()
         self._plan = plan
+        self.assumptions: list[str] = []
         self._network = load_network(plan, weights)
         regions = region_names(plan.data)
         self._painted = [(regions.index(label.region), label) for label in label_values]
@@ -156,21 +161,21 @@ class Predictor:
             )
         warnings += self._limits.notes(confidences)
         masks = {label.region: partial(segmentation.mask, index) for index, label in self._painted}
-        return Prediction(labels, scan.grid, sizes, warnings, masks)
+        return Prediction(labels, scan.grid, sizes, warnings, masks, scan)
 
     def _without_geometry(self, spacing: NDArray[np.float64]) -> list[str]:
         """Return the note for a volume whose header has no position.
 
         At the model's own spacing, the training scans may have had none either. A note on every result would then
-        hide the doubtful ones, so the assumption is stated once, in `gaps`.
+        hide the doubtful ones, so the assumption is stated once, in `assumptions`.
         """
         shown = " × ".join(f"{each:.3g}" for each in spacing)
         assumption = f"the volumes assume voxels of {shown} mm, and the axes may be wrong"
         if not np.allclose(spacing, self._plan.training.spacing or spacing):
             return [f"the header has no geometry, so {assumption}; convert the scan again from its DICOM"]
-        gap = f"not known: the geometry of some scans, whose headers have none; {assumption}"
-        if gap not in self.gaps:
-            self.gaps += (gap,)
+        text = f"not known: the geometry of some scans, whose headers have none; {assumption}"
+        if text not in self.assumptions:
+            self.assumptions.append(text)
         return []
 
     def _is_covered(self, size: RegionSize) -> bool:
