@@ -13,6 +13,8 @@ packages=(
 for program in containerd runc; do
   command -v $program >/dev/null || packages+=($program)
 done
+# The tests open each page in a browser.
+command -v chromium >/dev/null || command -v google-chrome >/dev/null || packages+=(chromium)
 if dpkg -s "${packages[@]}" >/dev/null 2>&1; then exit 0; fi
 # Debian starts a newly installed service unless it is masked.
 if [ -d /run/systemd/system ] && ! dpkg -s orthanc >/dev/null 2>&1; then systemctl mask --quiet orthanc; fi

@@ -1,0 +1,139 @@
+"""Every page, as Chromium shows it on a laptop and on a phone."""
+
+import re
+import stat
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.browser import CHROMIUM, LAPTOP, PHONE, open_tab
+from tests.unit.cli import runs
+from tests.unit.cli.test_data_commands import data, site
+from tests.unit.cli.test_report import add_example
+from tests.unit.cli.test_review import JOB, script, subject
+from tests.unit.operator.site.conftest import plan_for
+from typer.testing import CliRunner
+
+from fedward_cli.main import app
+from fedward_cli.prediction.page import OutlinesPage
+from fedward_cli.records import BASELINES, Problem, write_record
+from fedward_cli.report import label_check, write_report
+from fedward_cli.report.comparison import Comparison
+from fedward_cli.study.pages import as_html
+from fedward_cli.study.review import review
+from fedward_imaging.datasets.voxels.scans import Images
+from fedward_imaging.outlines import as_jpeg
+from fedward_node.gateway.audit import AuditLog
+from fedward_protocol.label_check.evidence import Evidence
+from fedward_protocol.label_check.findings import Finding, Findings, Picture
+from fedward_protocol.plan import LabelValue, Study
+
+LONG = "universitaetsklinikum" * 3
+"""A name as long as Kubernetes allows, at which no line can break."""
+
+
+@pytest.fixture(scope="module")
+def tab(tmp_path_factory):
+    if CHROMIUM is None:
+        pytest.skip("needs Chromium: apt-get install chromium")
+    with open_tab(tmp_path_factory.mktemp("profile")) as opened:
+        yield opened
+
+
+def report(folder, last_site=LONG):
+    names = (*(f"hospital-{number}" for number in range(12)), last_site)
+    problem = Problem(reason="CaseUnreadable", site=last_site, round=2)
+    runs.write(folder, runs.result(names, problems=(problem,)), runs.records(names))
+    write_record(folder / BASELINES, runs.baselines(names))
+    add_example(folder, last_site)
+    return write_report(folder)
+
+
+def comparison(folder):
+    return Comparison([runs.write(folder / name, runs.result()) for name in ("short", LONG)]).write(folder)
+
+
+def labels(folder):
+    plan = plan_for()
+    pictures = (Picture(jpeg=as_jpeg(Image.new("L", (512, 300))), caption="CT"),) * 3
+    cases = [
+        Finding(case=name, patient=LONG, split="training", doubt=doubt, note=note, pictures=pictures)
+        for name, doubt, note in ((LONG, 0.9, "The mask is mirrored."), ("ordinary", 0.1, ""))
+    ]
+    findings = Findings(plan_digest=plan.digest().hex(), round=3, evidence=Evidence(), cases=cases)
+    (folder / "findings.json").write_text(findings.model_dump_json())
+    return label_check.write_page(folder / "findings.json", plan, LONG, folder)
+
+
+def data_check(folder):
+    (folder / "empty").mkdir()
+    sites = (site(folder / "north"), site(folder / LONG, [LONG], spacing=(1, 1, 5)), folder / "empty")
+    data("check", *sites, "--html", folder / "check.html", "--html-cases", 2)
+    return folder / "check.html"
+
+
+def job_review(folder):
+    plan = plan_for(study=Study(title=LONG), model=script(**{"long.py": LONG * 5}))
+    (folder / "review.html").write_text(as_html([review(subject(plan, digest="a" * 64))]), encoding="utf-8")
+    return folder / "review.html"
+
+
+def audit(folder):
+    with AuditLog(folder / "log", {"site": "north"}) as log:
+        log.append("approved", JOB | {"by": LONG, "study": {"title": LONG}})
+        log.append("update", JOB | {"round": 1, "digest": "a", "nbytes": 100, "metrics": {"dice": [1, 2]}})
+    CliRunner().invoke(app, ["audit", "export", f"--from={folder}/log", f"--out={folder}/out"], catch_exceptions=False)
+    return folder / "out/summary.html"
+
+
+def outlines(folder, scans=10):
+    """The confidence rises with a scan's number, but the last one has a note."""
+    from fedward_imaging.segmentation.prediction.predictor import Prediction, RegionSize
+
+    scan = Images(np.random.default_rng(0).random((1, 64, 64, 1), np.float32), np.eye(4), None)
+    mask = np.pad(np.ones((20, 20, 1), bool), ((22, 22), (22, 22), (0, 0)))
+    page = OutlinesPage(["image"])
+    for number in range(scans):
+        size = RegionSize(LabelValue(region="lesion", value=1), 400, None, 400, number / scans)
+        notes = [LONG] if number == scans - 1 else []
+        page.add(f"scan{number}", Prediction(mask, None, [size], notes, {"lesion": lambda: mask}, scan))
+    page.add_failure(LONG, "it is cut off")
+    page.write(folder / "outlines.html", {"files": LONG}, [LONG], [LONG], is_synthetic=False)
+    return folder / "outlines.html"
+
+
+@pytest.mark.parametrize(
+    "write",
+    [report, comparison, labels, data_check, job_review, audit, pytest.param(outlines, marks=pytest.mark.torch)],
+)
+def test_a_page_has_no_error_loads_nothing_and_fits_the_screen(write, tab, tmp_path):
+    page = write(tmp_path)
+    assert tab.faults(page, LAPTOP) == {}
+    assert tab.faults(page, PHONE) == {}
+
+
+def test_each_kind_of_fault_is_noticed(tab, tmp_path):
+    page = tmp_path / "faulty.html"
+    page.write_text('<!doctype html><img src="gone.png"><a href="#gone">a</a><details><p style="width: 500px">wide')
+    assert tab.faults(page, PHONE).keys() == {"overflow", "broken pictures", "broken links", "requests", "errors"}
+
+
+def test_the_first_screen_has_the_score_13_hospitals_the_curve_and_the_gravest_finding(tab, tmp_path):
+    tab.open(report(tmp_path, "north"), LAPTOP)
+    for part in (".score", "tbody tr:nth-child(13)", ".chart", "[data-finding]"):
+        assert 0 < tab.evaluate(f"document.querySelector('{part}').getBoundingClientRect().bottom") < LAPTOP[1]
+
+
+def test_unremarkable_labels_are_folded_away(tab, tmp_path):
+    page = labels(tmp_path)
+    tab.open(page, LAPTOP)
+    shown = tab.evaluate("document.body.innerText")
+    assert ("mirrored" in shown, "ordinary" in shown, "ordinary" in page.read_text("utf-8")) == (True, False, True)
+
+
+@pytest.mark.torch
+def test_of_1000_predictions_the_page_has_the_most_doubtful_and_stays_small_and_private(tmp_path):
+    page = outlines(tmp_path, scans=1000)
+    assert list(map(int, re.findall(r"<h3>scan(\d+)", page.read_text("utf-8")))) == [999, *range(47)]
+    assert page.stat().st_size < 8e6
+    assert stat.S_IMODE(page.stat().st_mode) == 0o600
