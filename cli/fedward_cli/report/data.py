@@ -166,7 +166,7 @@ class Trouble:
 
 
 def troubles(result: Result, *, with_skipped: bool = True) -> list[Trouble]:
-    """Group the problems of a run by reason and detail, the most frequent first."""
+    """Group the problems of a run by reason and detail, the most frequent first. Kept as released API."""
     groups: dict[tuple[str, str], list[str]] = {}
     for problem in result.problems:
         groups.setdefault((problem.reason, problem.detail), []).extend([problem.site or ""] * problem.count)

@@ -24,11 +24,6 @@ _COMPARE_DATA = "Compare the channels and labels of these cases with those of th
 _KEEP_TEST = "Choose settings by the validation cases; tuning by the test makes its scores optimistic."
 
 
-def weaknesses(board: list[SplitScores], result: Result) -> Iterator[str]:
-    """Yield `model_findings` as text."""
-    return map(str, model_findings(board, result, {}))
-
-
 def model_findings(board: list[SplitScores], result: Result, filters: Filters) -> Iterator[Finding]:
     """Yield each weakness once, with the splits that show it. Withheld scores show none."""
     if not result.regions:

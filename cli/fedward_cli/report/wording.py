@@ -93,7 +93,7 @@ def bound(error: float) -> str:
 
 def sentence(text: str) -> str:
     """Return a message with a full stop, and with a capital unless it starts with a name such as model.local."""
-    if re.match(r"[a-z-]+([ ,]|$)", text):
+    if re.match(r"[a-z-]+([ ,;]|$)", text):
         text = text[0].upper() + text[1:]
     return f"{text.removesuffix('.')}." if text else ""
 

@@ -75,7 +75,7 @@ def test_a_sound_run_of_13_sites_has_no_finding_and_a_short_summary(tmp_path):
     names = tuple(f"site-{number}" for number in range(13))
     result = runs.result(names, metric="dice")
 
-    assert shown(tmp_path, result, runs.records(names)) == {}
+    assert shown(tmp_path, result, runs.records(names, release=Release())) == {}
     assert len(list(achievements(result, tmp_path))) <= 30
 
 

@@ -176,7 +176,7 @@ async def test_subgroups_without_any_score_are_reported(site, tmp_path):
     result, _ = await run(site, tmp_path / "out", {"north": segmentations(0, 9, 2, 0)}, min_cases=5)
     assert not result.subgroups
     for text in texts(tmp_path / "out"):
-        assert "some subgroups have no score (sex female, sex male)" in text
+        assert "Some subgroups have no score (sex female, sex male)" in text
 
 
 async def test_noisy_subgroups_are_close_to_the_exact_ones_and_marked(site, tmp_path):

@@ -13,8 +13,9 @@ from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.findings import findings_path, read_findings
 from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, WARNINGS
 
-_FIRM_DOUBT = 0.9
-"""A mask reaches it if it shares almost nothing with a confident prediction."""
+_FIRM_DOUBT_OF_MASK = 0.75
+"""A mask reaches it if it shares nothing with a prediction whose confidence is a half."""
+_FIRM_DOUBT_OF_CLASS = 0.9
 
 
 def label_findings(result: Result) -> Iterator[Finding]:
@@ -37,7 +38,10 @@ def label_findings(result: Result) -> Iterator[Finding]:
 def contradicted_cases(folder: Folder, site: str) -> list[str]:
     """Return the cases at a local site whose labels the model contradicts firmly, the most doubtful first."""
     checked = read_findings(findings_path(folder.trainer(site)), folder.read_plan())
-    return [each.case for each in checked.cases if each.doubt >= _FIRM_DOUBT] if checked else []
+    if checked is None:
+        return []
+    least = _FIRM_DOUBT_OF_CLASS if checked.evidence.is_of_classes else _FIRM_DOUBT_OF_MASK
+    return [each.case for each in checked.cases if each.doubt >= least]
 
 
 def label_pages(finding: Finding, out: Path) -> dict[str, Path]:
