@@ -35,7 +35,7 @@ from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.classification.private_fit import PrivateFit
-from fedward_imaging.datasets.examples import load_examples
+from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.training.pretrained import find_weights
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol.plan import Plan

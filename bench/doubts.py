@@ -26,9 +26,9 @@ from bench.accuracy import FEDWARD
 from bench.hospitals import FEDERATED, read, test_images
 from bench.paper import read_plan
 from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.discovery.mask_content import evenly
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.io.reading import read_file
+from fedward_imaging.samples import evenly
 from fedward_imaging.segmentation.scores import dice
 from fedward_protocol.plan import Plan
 from fedward_protocol.prediction_checks import POOR_DICE

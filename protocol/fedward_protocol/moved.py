@@ -57,6 +57,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
         "fedward_protocol.datasets.name_index",
         "fedward_imaging.datasets.tables.columns",
     ),
+    "fedward_imaging.datasets.examples": "fedward_imaging.datasets.classified_cases",
     "fedward_imaging.datasets.label_maps": "fedward_imaging.datasets.voxels.label_maps",
     "fedward_imaging.datasets.label_table": (
         "fedward_imaging.datasets.tables.table_search",
@@ -85,6 +86,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_imaging.segmentation.cache": "fedward_imaging.training.cache",
     "fedward_imaging.segmentation.checkpoint": "fedward_imaging.training.checkpoint",
     "fedward_imaging.segmentation.layers": "fedward_imaging.training.layers",
+    "fedward_imaging.segmentation.overlap": "fedward_imaging.segmentation.scoring_threads",
     "fedward_imaging.segmentation.prediction.description": "fedward_imaging.training.description",
     "fedward_imaging.segmentation.prediction.plausibility": "fedward_imaging.training.plausibility",
     "fedward_imaging.statistics": "fedward_imaging.survey.statistics",

@@ -11,9 +11,9 @@ from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
+from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.refusals import at_site, descriptions_for
-from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
@@ -24,7 +24,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class CheckReport:
     """The result of `fedward data check`."""
 
     data: Data
@@ -51,7 +51,7 @@ def check_folders(
     threads: int = 1,
     progress: Progress = no_progress,
     targets: Wanted | None = None,
-) -> Report:
+) -> CheckReport:
     """Survey each folder; one that is refused as a whole has that as its problem.
 
     Raises:
@@ -78,7 +78,7 @@ def check_folders(
     names = {class_name(target.name): target.name for each in statistics.values() for target in each.targets}
     differences = compare_sites(statistics, list(names.values()) if targets else [])
     differences += compare_patterns({str(folder): each.brightness for folder, each in surveys.items()})
-    return Report(data, surveys, differences, targets or {})
+    return CheckReport(data, surveys, differences, targets or {})
 
 
 def _parent_advice(folder: Path) -> str:
@@ -106,3 +106,7 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
         "problems": list(map(asdict, found.problems)),
         "warnings": list(map(asdict, found.notices)),
     }
+
+
+Report = CheckReport
+"""The name of this class up to 0.5."""

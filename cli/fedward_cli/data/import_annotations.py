@@ -10,14 +10,14 @@ from fedward_cli.data.import_text import finding_lines
 from fedward_cli.errors import InputError, visible
 from fedward_imaging.importing.annotations.export import Export
 from fedward_imaging.importing.annotations.run import import_annotations
-from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 
 
 def run_annotation_import(
     export: Export, out: Path | None, progress: Progress, line_width: int | None = None
 ) -> tuple[str, bool]:
     """Import, or without `out` only try it. Return the text to print, and whether all went well."""
-    report = Report()
+    report = ImportReport()
     try:
         import_annotations(export, out, report, progress, line_width)
     except CannotImportError as error:
@@ -34,7 +34,7 @@ def run_annotation_import(
     return "\n".join(map(visible, lines)), not report.problems.places
 
 
-def _findings(report: Report) -> Iterator[str]:
+def _findings(report: ImportReport) -> Iterator[str]:
     yield from finding_lines("left out", report.unused)
     yield from finding_lines("note", report.notes)
     yield from finding_lines("problem", report.problems)

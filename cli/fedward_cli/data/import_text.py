@@ -10,14 +10,14 @@ from shlex import quote
 from fedward_cli.errors import visible
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.importing.inventory import Inventory, Kind
-from fedward_imaging.importing.report import Findings, Report
+from fedward_imaging.importing.report import Findings, ImportReport
 from fedward_imaging.importing.rules import Rules
 
 _SHOWN_PLACES = 3
 _SHOWN_STRUCTURES = 12
 
 
-def import_text(report: Report, out: Path) -> str:
+def import_text(report: ImportReport, out: Path) -> str:
     """Describe a finished import."""
     changes = ", ".join(f"{count} {change}" for change, count in sorted(report.changes.items()))
     lines = [
@@ -37,7 +37,7 @@ def import_text(report: Report, out: Path) -> str:
     return "\n".join(map(visible, lines))
 
 
-def draft_text(inventory: Inventory, rules: Rules, report: Report) -> str:
+def draft_text(inventory: Inventory, rules: Rules, report: ImportReport) -> str:
     """Write a rules file whose comments list the export's series and structures."""
     comments = ["series  drawn  modality  description"]
     for (modality, description), kind in sorted(inventory.kinds.items()):
@@ -67,7 +67,7 @@ def finding_lines(kind: str, findings: Findings) -> Iterator[str]:
         yield from (f"    {visible(place)}" for place in sorted(places)[:_SHOWN_PLACES])
 
 
-def refusal_lines(report: Report) -> Iterator[str]:
+def refusal_lines(report: ImportReport) -> Iterator[str]:
     """Yield what an import that could not start has found."""
     yield from map(visible, _left_out(report))
     yield from finding_lines("problem", report.problems)
@@ -98,27 +98,27 @@ def _label(structure: str, rules: Rules) -> str:
         return "several labels"
 
 
-def _targets(report: Report) -> Iterator[str]:
+def _targets(report: ImportReport) -> Iterator[str]:
     for target, counts in report.classes.items():
         classes = ", ".join(f"{name} ({count})" for name, count in sorted(counts.items()) if name) or "no class"
         yield f"{target}: {classes}; {counts['']} unknown" if counts[""] else f"{target}: {classes}"
 
 
-def _totals(report: Report) -> str:
+def _totals(report: ImportReport) -> str:
     if report.classes and not report.labelled:
         return f"{report.unlabelled} cases of {report.patients} patients"
     totals = f"{report.labelled} labelled and {report.unlabelled} unlabelled cases of {report.patients} patients"
     return f"{totals}, {report.automatic} with labels that a program made" if report.automatic else totals
 
 
-def _left_out(report: Report) -> Iterator[str]:
+def _left_out(report: ImportReport) -> Iterator[str]:
     if report.other_files:
         yield f"left out ({report.other_files}): files that are no DICOM, or a DICOMDIR"
     for message, places in sorted(report.unused.places.items()):
         yield f"left out ({len(places)}): {message}"
 
 
-def _findings(report: Report) -> Iterator[str]:
+def _findings(report: ImportReport) -> Iterator[str]:
     yield from _left_out(report)
     if report.unmapped:
         names = ", ".join(f'"{name}"' for name, _ in report.unmapped.most_common(_SHOWN_STRUCTURES))

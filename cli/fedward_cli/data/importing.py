@@ -19,7 +19,7 @@ from fedward_cli.jobs.machine import cores
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.annotations.export import find_export
 from fedward_imaging.importing.classes import HospitalTable, read_hospital_table
-from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_imaging.importing.run import import_dicom, preview
 from fedward_imaging.importing.sources import export_of, list_sources
 from fedward_imaging.importing.state import DOWNLOADS, check_places, default_state
@@ -55,7 +55,7 @@ def run_import(
     rules = load_rules(rules_file) if rules_file else None
     state = state or default_state()
     workers = workers or cores()
-    report = Report()
+    report = ImportReport()
     try:
         if origin.source and origin.path and (export := find_export(origin.path)):
             if rules_file or labels or targets or origin.studies or origin.token_file or origin.ca_file:
@@ -98,7 +98,7 @@ def _table(labels: Path | None, targets: Sequence[str], out: Path | None) -> Hos
     return read_hospital_table(labels, list(wanted))
 
 
-def _sources(origin: Origin, state: Path, report: Report, progress: Progress) -> Iterable[Source]:
+def _sources(origin: Origin, state: Path, report: ImportReport, progress: Progress) -> Iterable[Source]:
     if origin.path is not None:
         if origin.studies or origin.token_file or origin.ca_file:
             raise InputError("--studies, --token-file and --ca-file are for a PACS; give its address with https://")

@@ -7,14 +7,14 @@ from itertools import chain, zip_longest
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.data.check import Report
+from fedward_cli.data.check import CheckReport
 from fedward_cli.data.text import remedy_sentence, survey_facts
 from fedward_cli.folders.synthetic import is_synthetic
 from fedward_cli.report.comparison import short_names
 from fedward_cli.report.rendering import write_private_page
-from fedward_imaging.datasets.dataset import read_case
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.outlines import Colour, clearest_view, colour, data_url, fullest_slice, views_of
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.measurements import mask_of
@@ -23,7 +23,7 @@ from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 
 
-def write_page(path: Path, report: Report, most_cases: int) -> None:
+def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
     """Write the verdict, and slices of some cases of each data set. Only its owner can read the file."""
     palette: dict[str, Colour] = {}
     names = dict(zip(report.surveys, short_names(list(report.surveys)), strict=True))
@@ -64,7 +64,7 @@ def _chosen(found: Survey, most: int) -> list[str]:
 
 
 def _cases(
-    root: Path, report: Report, found: Survey, most: int, palette: dict[str, Colour]
+    root: Path, report: CheckReport, found: Survey, most: int, palette: dict[str, Colour]
 ) -> Iterator[dict[str, Any]]:
     """Draw one case at a time. The palette gives a label the same colour in all data sets."""
     folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).folder

@@ -16,7 +16,7 @@ from fedward_cli.data.options import Progress, data_section, no_progress, wanted
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
-from fedward_imaging.datasets.dataset import normal_name
+from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, open_dataset, scan_reader
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection

@@ -15,10 +15,10 @@ from typing import Any
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TRAINING, VALIDATION, Case, Folder
-from fedward_imaging.datasets.dataset import SPLIT, read_case, walk
-from fedward_imaging.datasets.description import DESCRIPTION, find_description
+from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, find_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_tables import rows_of
+from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.incomplete import lacking_channels
 from fedward_imaging.datasets.legend.declared import declaration_of
 from fedward_imaging.datasets.names import stem_of
@@ -27,6 +27,7 @@ from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.voxels.colours import COLOURS
+from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError

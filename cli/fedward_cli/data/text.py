@@ -8,11 +8,11 @@ import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from fedward_cli.data.check import Report
+from fedward_cli.data.check import CheckReport
 from fedward_cli.data.split import TEST, SplitResult
 from fedward_cli.errors import visible as visible
+from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.account import Account, Role
-from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
 from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
@@ -27,7 +27,7 @@ _INDENT = 12
 _MOST_OF_A_CODE = 4
 
 
-def check_text(report: Report) -> str:
+def check_text(report: CheckReport) -> str:
     """Describe each data set, their differences, and the totals."""
     blocks = [survey_text(str(folder), found) for folder, found in report.surveys.items()]
     if sum(found.statistics is not None for found in report.surveys.values()) > 1:
@@ -69,7 +69,7 @@ def survey_facts(found: Survey) -> Iterator[Fact]:
         yield from _account(found.account)
 
 
-def differences_text(report: Report) -> str:
+def differences_text(report: CheckReport) -> str:
     """Describe how the data sets differ."""
     if not report.differences:
         if not any(found.statistics.labels for found in report.surveys.values() if found.statistics):

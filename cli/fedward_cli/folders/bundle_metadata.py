@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from importlib.metadata import PackageNotFoundError, requires, version
 from typing import Any
 
-from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.specification import is_softmax, output_names
 from fedward_imaging.training.description import DESCRIPTION
 from fedward_protocol.plan import Network, Plan

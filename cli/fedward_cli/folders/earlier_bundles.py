@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS
+from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.training.description import Description
 from fedward_protocol.plan import Data, Model, Network, Training, metric_name
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from pydantic import RootModel
 
 from fedward_cli.records import LABELS, parse
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.opening import find_labels
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Data, LabelValue
 from fedward_protocol.reasons import RefusedError
@@ -22,7 +22,7 @@ def write_label_values(out: Path, data: Data, folders: Iterable[Path]) -> None:
 
     for folder in folders:
         try:
-            values = data.label_values or values_in(find_cases(folder, data.format), data)
+            values = data.label_values or values_in(find_labels(folder, data.format), data)
         except RefusedError:  # that site's trainer reports it
             continue
         write_file(out / LABELS, _LabelValues(values).model_dump_json(indent=2) + "\n")

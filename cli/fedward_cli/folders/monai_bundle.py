@@ -9,7 +9,7 @@ from importlib import resources
 from typing import Any
 
 from fedward_cli.folders.bundle_metadata import licence, metadata, notice
-from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_imaging.segmentation.specification import is_softmax, network_arguments, slice_plane
 from fedward_imaging.training.description import DESCRIPTION, describe

@@ -21,7 +21,7 @@ from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_
 from fedward_protocol.reasons import RefusedError, describe
 
 if TYPE_CHECKING:
-    from fedward_imaging.datasets.splits.notices import Notice
+    from fedward_imaging.datasets.cases import Notice
 
 _MAX_THREADS = 4
 """The memory budget may allow fewer."""

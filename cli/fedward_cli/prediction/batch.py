@@ -21,10 +21,10 @@ from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
 from fedward_cli.prediction.output import Output, first_file
 from fedward_cli.prediction.page import OutlinesPage
-from fedward_imaging.datasets.cases import Unused
+from fedward_imaging.datasets.cases import Case, Unused
 from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs
-from fedward_imaging.datasets.discovery.layouts import Case, wanted_channels
 from fedward_imaging.datasets.discovery.unlabelled import find_scans, with_distinct_names, with_incomplete_scans
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.outlines import views_of
 from fedward_imaging.training.lean_import import without_optional_packages

@@ -11,7 +11,8 @@ from fedward_cli.folders.earlier_bundles import with_label_names
 from fedward_cli.folders.label_values import read_label_values
 from fedward_cli.folders.trained_model import TrainedModel, data_folders_of
 from fedward_cli.records import LABELS
-from fedward_imaging.datasets.discovery.layouts import find_cases, region_names
+from fedward_imaging.datasets.opening import find_labels
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.prediction.label_values import values_in
 from fedward_protocol.datasets.label_values import outermost_first
 from fedward_protocol.plan import Data, LabelValue
@@ -99,7 +100,7 @@ def _stored(model: TrainedModel) -> Labels | None:
 
 
 def _from_dataset(model: TrainedModel, dataset: Path, layout: str) -> Labels:
-    folder = find_cases(dataset.parent if dataset.name == "dataset.json" else dataset, layout)
+    folder = find_labels(dataset.parent if dataset.name == "dataset.json" else dataset, layout)
     data = model.plan.data
     if not model.has_label_names:
         data = with_label_names(data, folder.labels)

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.discovery.layouts import Case
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.io.writing import write_labels
 from fedward_protocol.spreadsheets import csv_text
 

@@ -35,7 +35,7 @@ def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:
 
 
 def _describe(plan: Plan, _: Thresholds) -> Segmentation:
-    from fedward_imaging.datasets.discovery.layouts import region_names
+    from fedward_imaging.datasets.regions import region_names
 
     return Segmentation(
         regions=region_names(plan.data),

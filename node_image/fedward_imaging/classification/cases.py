@@ -18,9 +18,9 @@ from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
-from fedward_imaging.datasets.dataset import Split
-from fedward_imaging.datasets.discovery.layouts import wanted_channels
-from fedward_imaging.datasets.examples import Example, examples_of_job
+from fedward_imaging.datasets.classified_cases import Example, examples_of_job
+from fedward_imaging.datasets.job_cases import Split
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.checks import check_case, check_each

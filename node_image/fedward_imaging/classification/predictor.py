@@ -19,8 +19,8 @@ from fedward_imaging.classification.logistic import Floats, log_probabilities
 from fedward_imaging.classification.network import Network
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.layouts import wanted_channels
-from fedward_imaging.datasets.splits.notices import FINDINGS
+from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.voxels.findings import FINDINGS
 from fedward_imaging.datasets.voxels.scans import read_images
 from fedward_imaging.doubts.limits import first_rows
 from fedward_imaging.doubts.scan_check import ScanCheck

@@ -12,7 +12,7 @@ import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.classification.cases import classes_in
 from fedward_imaging.classification.logistic import UNKNOWN, Floats, log_losses, log_probabilities
-from fedward_imaging.datasets.examples import Example
+from fedward_imaging.datasets.classified_cases import Example
 from fedward_protocol.classifier import logit_counts, scored_classes
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError

@@ -14,6 +14,7 @@ from fedward_imaging.datasets.cases import (
     T,
     Volume,
 )
+from fedward_imaging.datasets.description import SPLIT
 from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job
@@ -22,7 +23,6 @@ from fedward_imaging.datasets.regions import region_codes, undrawn_regions
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.patients import case_patients, patients_of
 from fedward_imaging.datasets.splits.split import divide, split_cases
-from fedward_imaging.datasets.splits.split_files import SPLIT
 from fedward_imaging.datasets.voxels.checks import check
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, read_labels, read_scan
 from fedward_imaging.io.grids import Affine

@@ -40,6 +40,7 @@ from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PLACEHOLDERS,
 from fedward_protocol.reasons import Reason, RefusedError
 
 DESCRIPTION = "dataset.json"
+SPLIT = "split.json"
 NEEDED = 'must have "labels", and "modality" and "training" (Decathlon) or "channel_names" (nnU-Net)'
 VALIDATION_KEYS = ("validation", "val", "valid")
 TEST_KEYS = ("test", "testing")

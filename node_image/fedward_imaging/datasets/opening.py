@@ -20,6 +20,7 @@ from typing import Generic, TypeAlias
 from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, T
 from fedward_imaging.datasets.common_grid import with_common_grid
 from fedward_imaging.datasets.discovery.classified import find_any
+from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
@@ -92,6 +93,15 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
     if selection.task is None and not selection.targets:
         return Dataset(find_any(root, layout), selection)
     return Dataset(find_labelled(root, selection.targets, layout, selection.task), selection)
+
+
+def find_labels(root: Path, layout: str) -> Folder:
+    """Return what the values in a data set's masks mean, as a folder without cases.
+
+    Raises:
+        RefusedError: no cases with masks are found, or the data set's description cannot be followed.
+    """
+    return replace(find_cases(root, layout), cases=(), test_cases=())
 
 
 def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:

@@ -28,7 +28,7 @@ class ExplainedError(RefusedError):
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class OfferedDescription:
     """One way to read a folder, with the fields of dataset.json that describe it.
 
     Attributes:
@@ -57,7 +57,12 @@ class UndescribedError(ExplainedError):
     """
 
     def __init__(
-        self, cause: str, suggest: Callable[[], Iterable[Choice]], advice: str = "", *, has_masks: bool = True
+        self,
+        cause: str,
+        suggest: Callable[[], Iterable[OfferedDescription]],
+        advice: str = "",
+        *,
+        has_masks: bool = True,
     ) -> None:
         remedy = "run `fedward data check` at the site for a description to paste into dataset.json"
         site_remedy = "choose one of the lines in braces below, and put it into a file dataset.json in the folder:"
@@ -65,13 +70,13 @@ class UndescribedError(ExplainedError):
         self.has_masks = has_masks
         self._suggest = suggest
 
-    def narrow(self, select: Callable[[Iterable[Choice]], Iterable[Choice]]) -> None:
+    def narrow(self, select: Callable[[Iterable[OfferedDescription]], Iterable[OfferedDescription]]) -> None:
         """Pass the descriptions through a function, once they are asked for."""
         suggest = self._suggest
         self._suggest = lambda: select(suggest())
 
     @cached_property
-    def choices(self) -> list[Choice]:
+    def choices(self) -> list[OfferedDescription]:
         """The descriptions to paste. Finding them takes time, which a folder that is classified instead can save."""
         return list(self._suggest())
 
@@ -108,3 +113,7 @@ def competing(cause: str, settings: Iterable[str]) -> ExplainedError:
     remedy = "run `fedward data check` at the site for the line of dataset.json that decides"
     lines = listed(settings, separator=", or ")
     return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, f"choose in dataset.json with {lines}")
+
+
+Choice = OfferedDescription
+"""The name of this class up to 0.5."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.tasks import BuiltInTask
@@ -68,3 +70,8 @@ class Selection:
         if data.format == "auto":
             data = data.model_copy(update={"format": layout})
         return cls(data, targets=targets, may_lack_channels=True)
+
+
+def check_patient_pattern(data: Data) -> None:
+    """Refuse a `data.patientPattern` that is no regular expression, before any site opens its data set."""
+    group_cases([Case("", {}, None)], data.patient_pattern)

@@ -15,9 +15,9 @@ from fedward_imaging.dicom.series import Series
 from fedward_imaging.dicom.stacks import DRAWN, Stack, choices, select_stack
 from fedward_imaging.dicom.text import is_garbled
 from fedward_imaging.importing.catalogue import Drawing, Study
-from fedward_imaging.importing.channels import Choice, Scan, choose_scans, share_positions
+from fedward_imaging.importing.channels import Scan, SeriesChoice, choose_scans, share_positions
 from fedward_imaging.importing.placement import place, sources_of
-from fedward_imaging.importing.report import Report
+from fedward_imaging.importing.report import ImportReport
 from fedward_imaging.importing.rules import Rules, matches, plain
 
 
@@ -78,7 +78,7 @@ def series_place(series: Series) -> str:
     return f'{series.headers[0].source} ({info.modality} series {info.series_number} "{info.description}")'
 
 
-def report_failure(series: Series, reason: str, report: Report) -> None:
+def report_failure(series: Series, reason: str, report: ImportReport) -> None:
     """Report a series that fits a channel and gives no case."""
     report.problems.add(series_place(series), reason)
     report.failed_series |= {series.key, *series.series_uids}
@@ -93,7 +93,7 @@ def drawn_series(drawing: Drawing, study: Study) -> tuple[list[Series], bool]:
     return [series for score, series in scores if score == best > 0], best == REFERENCED
 
 
-def plan_study(study: Study, rules: Rules, report: Report) -> list[Case]:
+def plan_study(study: Study, rules: Rules, report: ImportReport) -> list[Case]:
     """Return a study's cases, and report each series and drawing that is in none."""
     drawings = []
     drawn: set[str] = set()
@@ -297,7 +297,7 @@ def _are_registered(case: Case, series: Series, rules: Rules) -> bool:
     return is_trusted or share_positions(case.first.series, series)
 
 
-def _attach(drawing: Drawing, cases: list[Case], study: Study, choice: Choice, rules: Rules) -> bool:
+def _attach(drawing: Drawing, cases: list[Case], study: Study, choice: SeriesChoice, rules: Rules) -> bool:
     """Add a drawing to the cases that it belongs to, and return whether there is one."""
     series, is_referenced = _sources(drawing, study, rules)
     keys = {each.key for each in series}
@@ -336,7 +336,7 @@ def _drawn_stack(drawing: Drawing, series: Series, rules: Rules) -> Stack:
     return select_stack(series, selectors, drawn=_labelled_images([drawing], rules) if selectors else frozenset())
 
 
-def _leave_out(drawing: Drawing, cases: list[Case], study: Study, choice: Choice, rules: Rules) -> str:
+def _leave_out(drawing: Drawing, cases: list[Case], study: Study, choice: SeriesChoice, rules: Rules) -> str:
     """Return why a drawing is in no case, and keep its structures from being background in those at its place."""
     series, _ = _sources(drawing, study, rules)
     neighbours = [case for case in cases if _are_registered(case, series[0], rules)]

@@ -21,7 +21,7 @@ from fedward_imaging.dicom.headers import Header, SeriesInfo, read_header
 from fedward_imaging.dicom.scattered import join_scattered
 from fedward_imaging.dicom.series import Series, group_series
 from fedward_imaging.dicom.structures import References, read_structures
-from fedward_imaging.importing.report import Progress, Report
+from fedward_imaging.importing.report import ImportReport, Progress
 from fedward_imaging.importing.studies import are_one_volume, complement_each_other, kind_key, sitting_key, study_key
 from fedward_imaging.importing.workers import CRASHED, Workers
 from fedward_protocol.datasets.identifiers import loose
@@ -91,7 +91,7 @@ class Catalogue:
     def close(self) -> None:
         self._database.close()
 
-    def read(self, sources: Iterable[Source], workers: Workers, report: Report, progress: Progress) -> None:
+    def read(self, sources: Iterable[Source], workers: Workers, report: ImportReport, progress: Progress) -> None:
         """Read the header of every file."""
         remaining = iter(sources)
         count = 0
@@ -197,7 +197,7 @@ class Catalogue:
         studies = self._column("SELECT study FROM images UNION SELECT study FROM drawings ORDER BY study")
         return (study for study in studies if study not in self._left_out)
 
-    def _add(self, batch: _Batch, report: Report) -> None:
+    def _add(self, batch: _Batch, report: ImportReport) -> None:
         self._database.executemany("INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", batch.images)
         for drawing in batch.drawings:
             self._database.execute("INSERT OR IGNORE INTO found VALUES (?, ?)", [drawing.digest, _pack(drawing)])

@@ -35,7 +35,7 @@ _SAME_PLACE_MM = 0.01
 
 
 @dataclass(slots=True)
-class Choice:
+class SeriesChoice:
     """A study's scans, the series that fit a channel but cannot be used, and the others, each with its reason.
 
     Attributes:
@@ -79,7 +79,7 @@ def choose_scans(
     *,
     drawn_images: Images = frozenset(),
     trust_positions: bool = False,
-) -> Choice:
+) -> SeriesChoice:
     """Find a study's scans: with one channel, each series that fits; with several, at most one.
 
     Args:
@@ -89,7 +89,7 @@ def choose_scans(
         drawn_images: the images with contours, for rules that select the drawn volume.
         trust_positions: channels need not share a frame of reference.
     """
-    choice = Choice()
+    choice = SeriesChoice()
     fitting = _fitting_series(study, channels, drawn, choice)
     candidates: dict[str, list[Stack]] = {name: [] for name in channels}
     for name, rule in channels.items():
@@ -167,7 +167,7 @@ def _in_colour(picture: Stack, channels: Mapping[str, SeriesRule]) -> Scan:
 
 
 def _fitting_series(
-    study: Sequence[Series], channels: Mapping[str, SeriesRule], drawn: Container[str], choice: Choice
+    study: Sequence[Series], channels: Mapping[str, SeriesRule], drawn: Container[str], choice: SeriesChoice
 ) -> dict[str, list[Series]]:
     """Return the series of each channel, and add all others to `choice` with their reason."""
     fitting = {}
@@ -252,3 +252,7 @@ def _are_registered(first: Stack, second: Stack) -> bool:
     shape = first.grid.shape
     is_same_place = distance(first.grid.affine, second.grid.affine, shape) < _SAME_PLACE_MM
     return shape == second.grid.shape and shape[2] > 1 and is_same_place
+
+
+Choice = SeriesChoice
+"""The name of this class up to 0.5."""

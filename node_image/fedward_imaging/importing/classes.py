@@ -12,7 +12,7 @@ from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, split_in
 from fedward_imaging.datasets.tables.table import Row, Table
-from fedward_imaging.importing.report import CannotImportError, Report
+from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import CASE_NAME
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose
@@ -63,7 +63,7 @@ class HospitalTable:
     targets: tuple[str, ...]
     entries: tuple[_Entry, ...]
 
-    def join(self, subjects: Sequence[Subject], report: Report) -> dict[str, Cells]:
+    def join(self, subjects: Sequence[Subject], report: ImportReport) -> dict[str, Cells]:
         """Return the cells of each case that has a row, and report the rows that cannot be followed."""
         by_accession = _Lookup(subjects, self.entries, attrgetter("accession"))
         by_patient = _Lookup(subjects, self.entries, attrgetter("patient_id"))
@@ -112,7 +112,7 @@ class _Lookup:
         return exact + [each for each in alike if not exact or each.patient in patients]
 
 
-def _agreed(entries: Sequence[_Entry], report: Report) -> Cells:
+def _agreed(entries: Sequence[_Entry], report: ImportReport) -> Cells:
     """Merge a case's rows, or leave its cells empty if they contradict each other."""
     cells: Cells = {}
     for entry in entries:
@@ -195,7 +195,7 @@ def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
     return {row.pop(_CASE): {name: cell for name, cell in row.items() if name} for row in rows}
 
 
-def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report: Report) -> tuple[Cells, Cells]:
+def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report: ImportReport) -> tuple[Cells, Cells]:
     """Apply what has changed in the hospital's table to a case's row, and keep a person's corrections.
 
     Args:

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 import requests
 from dicomweb_client.web import DICOMwebClient
 
-from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_protocol.files import replacing
 
 T = TypeVar("T")
@@ -70,7 +70,9 @@ class Pacs:
         """Whether a password from ~/.netrc would cross the network unencrypted."""
         return _is_unencrypted(self._url) and requests.utils.get_netrc_auth(self._url) is not None
 
-    def download(self, studies: Sequence[str], folder: Path, report: Report, progress: Progress) -> Iterator[Path]:
+    def download(
+        self, studies: Sequence[str], folder: Path, report: ImportReport, progress: Progress
+    ) -> Iterator[Path]:
         """Download the files that the folder lacks, and yield those of each study that is complete.
 
         Without its last slices or one of its drawings, a study would look sound and be wrong.

@@ -8,7 +8,7 @@ import zlib
 from collections import defaultdict
 from pathlib import Path
 
-from fedward_imaging.importing.state import CASE_NAME, Record, State
+from fedward_imaging.importing.state import CASE_NAME, ImportedCase, State
 from fedward_imaging.io.formats import ending_of
 
 _FOLDERS = ("imagesTr", "imagesTs", "labelsTr", "labelsTs")
@@ -46,7 +46,7 @@ class Edits:
         written = self._state.digests(case) or {}
         return written.get(file) == file_digest(staged) or have_same_content(self._folder / file, staged)
 
-    def _untouched_by_date(self, record: Record) -> list[str]:
+    def _untouched_by_date(self, record: ImportedCase) -> list[str]:
         """Releases up to 0.5 stored no digests. They wrote a case's masks, then its scans, and the mapping last."""
         paths = {file: self._folder / file for file in record.files}
         dates = {file: path.stat().st_mtime_ns for file, path in paths.items() if path.exists()}

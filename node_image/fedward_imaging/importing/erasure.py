@@ -8,7 +8,16 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from fedward_imaging.importing.state import COLUMNS, FINDINGS, MAPPING, READER, RECORDS, Record, State, downloads_in
+from fedward_imaging.importing.state import (
+    COLUMNS,
+    FINDINGS,
+    MAPPING,
+    READER,
+    RECORDS,
+    ImportedCase,
+    State,
+    downloads_in,
+)
 from fedward_protocol.datasets.erasure import Content, Copy
 from fedward_protocol.datasets.identifiers import caseless
 
@@ -33,7 +42,7 @@ def copies_in(state: State, patient: str) -> list[Copy]:
     return [*copies, Copy(state.folder / RECORDS, Content.IDENTITY, partial(_erase_records, state, records))]
 
 
-def _erase_records(state: State, records: Sequence[Record]) -> None:
+def _erase_records(state: State, records: Sequence[ImportedCase]) -> None:
     """A record stays without identifiers while its files do, so that later rules cannot mix two kinds of labels."""
     names = {record.name for record in records}
     for setting in ("accessions", "cells"):
@@ -43,7 +52,7 @@ def _erase_records(state: State, records: Sequence[Record]) -> None:
         state.put(replace(record, origin=[""] * len(COLUMNS), inputs=_ERASED, fingerprint=READER))
 
 
-def _downloads(state: State, records: Sequence[Record]) -> Iterator[Path]:
+def _downloads(state: State, records: Sequence[ImportedCase]) -> Iterator[Path]:
     """Yield the patient's studies from a PACS, also those that gave no case."""
     origins = [dict(zip(COLUMNS, record.origin, strict=True)) for record in records]
     studies = {each["study_uid"] for each in origins}

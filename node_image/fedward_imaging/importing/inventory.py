@@ -11,7 +11,7 @@ from typing import Any
 from fedward_imaging.dicom.stacks import choices
 from fedward_imaging.importing.cases import drawn_series, plan_study
 from fedward_imaging.importing.catalogue import Study
-from fedward_imaging.importing.report import Report
+from fedward_imaging.importing.report import ImportReport
 from fedward_imaging.importing.rules import Rules, SeriesRule, literal, modality_name
 from fedward_imaging.importing.vocabulary import as_label, is_anatomical, words_of
 from fedward_protocol.datasets.labels import label_name
@@ -84,7 +84,7 @@ def with_labels(rules: Rules, studies: Iterable[Study], neutral_name: Callable[[
     holders: Counter[str] = Counter()
     harmless = set()
     drawn = 0
-    for case in (case for study in studies if study.drawings for case in plan_study(study, rules, Report())):
+    for case in (case for study in studies if study.drawings for case in plan_study(study, rules, ImportReport())):
         info = case.first.series.info
         keys = {name: label_name(as_label(name)) for name in case.placed or case.structures if not rules.omits(name)}
         holders.update(set(keys.values()))

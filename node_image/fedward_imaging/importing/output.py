@@ -19,10 +19,10 @@ from fedward_imaging.importing.declarations import MERGED, Declarations
 from fedward_imaging.importing.edits import Edits, file_digest, have_same_content
 from fedward_imaging.importing.people import People
 from fedward_imaging.importing.people import patient_of as patient_of
-from fedward_imaging.importing.report import Report
+from fedward_imaging.importing.report import ImportReport
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import READER as READER
-from fedward_imaging.importing.state import Record, State
+from fedward_imaging.importing.state import ImportedCase, State
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.files import write_file
@@ -42,7 +42,7 @@ _MIXED_CONTENT = (
 )
 
 
-def is_of_earlier_reader(record: Record) -> bool:
+def is_of_earlier_reader(record: ImportedCase) -> bool:
     """Return whether a case was written by a version that may have read its files differently."""
     return not record.fingerprint.startswith(READER)
 
@@ -80,12 +80,12 @@ class Output:
         scan = self.state.pseudonym("scan", series.info.study_uid, series.key)
         return f"{patient}_s{scan[:10]}"
 
-    def loses_channel(self, case: Case, earlier: Record) -> bool:
+    def loses_channel(self, case: Case, earlier: ImportedCase) -> bool:
         """Return whether a case lacks a channel that an earlier import has written."""
         absent = [number for number, name in enumerate(self.rules.channels) if name not in case.scan]
         return any(file.endswith(f"/{earlier.name}_{number:04}{ENDING}") for file in earlier.files for number in absent)
 
-    def record_of(self, case: Case, parts: Parts) -> Record:
+    def record_of(self, case: Case, parts: Parts) -> ImportedCase:
         """Return a case's record, without files."""
         rules = self.rules
         series = [stack.series for stack in case.scan.values()]
@@ -98,7 +98,7 @@ class Output:
         painting = [drawn, rules.optional, rules.overlap, rules.repeated] if parts else []
         inputs = {each.key: len(each.headers) for each in series}
         inputs |= {layer.drawing.header.sop_uid: 1 for layer in case.layers}
-        return Record(
+        return ImportedCase(
             name=self.name_of(case),
             origin=[info.patient_id, info.patient_name, info.study_date, info.study_uid, uids, place],
             inputs=inputs,
@@ -121,7 +121,7 @@ class Output:
         """Record a case's accession number, by which a table of this import or a later one can mean it."""
         self._accessions[name] = case.first.series.info.accession
 
-    def note_makers(self, record: Record, parts: Parts) -> None:
+    def note_makers(self, record: ImportedCase, parts: Parts) -> None:
         """List a case whose labels a program has made. Once a person has removed it, only new labels list it again."""
         if record.labels and has_automatic_labels(parts):
             if self._automatic.get(record.name) != record.fingerprint:
@@ -139,21 +139,21 @@ class Output:
             subjects.append(Subject(record.name, record.patient, patient_id, accession, study_uid))
         return subjects
 
-    def is_as_staged(self, earlier: Record, record: Record) -> bool:
+    def is_as_staged(self, earlier: ImportedCase, record: ImportedCase) -> bool:
         """Return whether a case's new files equal those in the data set."""
         if earlier.files != record.files or not self.is_whole(earlier):
             return False
         staged = self.staging / record.name
         return all(have_same_content(self.folder / file, staged / file) for file in record.files)
 
-    def fits(self, record: Record) -> bool:
+    def fits(self, record: ImportedCase) -> bool:
         """Return whether a case's files have the present channels and labels."""
         return record.channels == self._channels and record.labels in ([], sorted(self.rules.labels or ()))
 
-    def is_whole(self, record: Record) -> bool:
+    def is_whole(self, record: ImportedCase) -> bool:
         return all((self.folder / file).exists() for file in record.files)
 
-    def has_added_files(self, record: Record) -> bool:
+    def has_added_files(self, record: ImportedCase) -> bool:
         """Return whether a person has moved or added files of a case, for example to label it."""
         return not set(record.files).issuperset(self.edits.files_of(record.name))
 
@@ -178,7 +178,7 @@ class Output:
             (self.folder / DESCRIPTION).unlink(missing_ok=True)
         self.state.store("rules", self.rules.model_dump(mode="json", by_alias=True, exclude_defaults=True))
 
-    def publish(self, record: Record) -> list[str]:
+    def publish(self, record: ImportedCase) -> list[str]:
         """Move a case's files from the staging folder into the data set, unless that would undo a person's work.
 
         Returns:
@@ -197,7 +197,7 @@ class Output:
         shutil.rmtree(staged)
         return conflicts
 
-    def remove(self, record: Record) -> None:
+    def remove(self, record: ImportedCase) -> None:
         self._delete(record.name, record.files)
         self.state.forget(record.name)
 
@@ -207,7 +207,7 @@ class Output:
         with suppress(OSError):
             (self.folder / "labelsTr" / case).rmdir()
 
-    def finish(self, report: Report, targets: Sequence[str] = ()) -> None:
+    def finish(self, report: ImportReport, targets: Sequence[str] = ()) -> None:
         """Write dataset.json, keeping the fields that somebody has added, and count the cases."""
         shutil.rmtree(self.staging, ignore_errors=True)
         patients = set()
@@ -241,7 +241,7 @@ class Output:
         paths = self.folder.glob("labelsTr/[!.]*")
         return len({stem_of(path.name) for path in paths if ending_of(path.name) or any(path.glob("*"))})
 
-    def _note_mixtures(self, report: Report) -> None:
+    def _note_mixtures(self, report: ImportReport) -> None:
         contents = {}
         for record in self.state.records():
             contents[record.name] = self._contents.get(record.name, "")

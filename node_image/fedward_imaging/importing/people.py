@@ -11,7 +11,7 @@ from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.dicom.text import repaired
 from fedward_imaging.importing.report import Findings
 from fedward_imaging.importing.rules import Rules
-from fedward_imaging.importing.state import Record
+from fedward_imaging.importing.state import ImportedCase
 from fedward_imaging.importing.vocabulary import words_of
 from fedward_protocol.datasets.identifiers import loose, unseparated
 
@@ -67,7 +67,7 @@ class People:
         records: the cases that the data set already has.
     """
 
-    def __init__(self, rules: Rules, pseudonym: Callable[..., str], records: Iterable[Record] = ()) -> None:
+    def __init__(self, rules: Rules, pseudonym: Callable[..., str], records: Iterable[ImportedCase] = ()) -> None:
         self._rules = rules
         self._derive = pseudonym
         self._pseudonyms: dict[tuple[str, ...], str] = {}

@@ -26,7 +26,7 @@ class Findings:
 
 
 @dataclass(slots=True)
-class Report:
+class ImportReport:
     """The result of an import.
 
     Attributes:
@@ -66,3 +66,7 @@ class Report:
         for kind, findings in (("problem", self.problems), ("note", self.notes), ("left out", self.unused)):
             for message, places in sorted(findings.places.items()):
                 yield from ([kind, message, place] for place in sorted(places))
+
+
+Report = ImportReport
+"""The name of this class up to 0.5."""

@@ -9,7 +9,7 @@ from fedward_imaging.importing.cases import Case, Parts, has_automatic_labels, l
 from fedward_imaging.importing.catalogue import Catalogue
 from fedward_imaging.importing.channels import share_positions
 from fedward_imaging.importing.people import People
-from fedward_imaging.importing.report import Progress, Report
+from fedward_imaging.importing.report import ImportReport, Progress
 from fedward_imaging.importing.rules import Rules, SeriesRule, plain
 
 UNLABELLED = "labels are not imported"
@@ -19,7 +19,7 @@ _ANY_MR = SeriesRule(modality=("MR",))
 def reviewed_cases(
     catalogue: Catalogue,
     rules: Rules,
-    report: Report,
+    report: ImportReport,
     progress: Progress,
     people: People | None = None,
     *,
@@ -47,7 +47,7 @@ def reviewed_cases(
             report.notes.add(sequence, "MR series of different descriptions share a channel; narrow its rule")
 
 
-def _usable_parts(case: Case, rules: Rules, report: Report) -> Parts:
+def _usable_parts(case: Case, rules: Rules, report: ImportReport) -> Parts:
     try:
         unmapped = [name for name in sorted(case.structures) if not rules.label_of(name) and not rules.omits(name)]
         report.unmapped.update(unmapped)

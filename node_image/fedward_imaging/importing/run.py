@@ -27,10 +27,10 @@ from fedward_imaging.importing.conversion import Outcome, Task, convert
 from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
 from fedward_imaging.importing.output import READER, Output, is_of_earlier_reader
 from fedward_imaging.importing.people import People
-from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_imaging.importing.review import UNLABELLED, reviewed_cases
 from fedward_imaging.importing.rules import Rules
-from fedward_imaging.importing.state import FINDINGS, Record, State, open_state
+from fedward_imaging.importing.state import FINDINGS, ImportedCase, State, open_state
 from fedward_imaging.importing.withdrawals import leave_out_withdrawn
 from fedward_imaging.importing.workers import CRASHED, Workers
 from fedward_protocol.datasets.classes import class_name
@@ -44,7 +44,7 @@ def import_dicom(
     rules: Rules | None,
     state_root: Path,
     worker_count: int,
-    report: Report,
+    report: ImportReport,
     progress: Progress,
     table: HospitalTable | None = None,
 ) -> None:
@@ -88,7 +88,7 @@ def preview(
     sources: Iterable[Source],
     rules: Rules | None,
     worker_count: int,
-    report: Report,
+    report: ImportReport,
     progress: Progress,
     table: HospitalTable | None = None,
 ) -> tuple[Inventory, Rules]:
@@ -120,7 +120,7 @@ def preview(
 
 
 def _store_classes(
-    table: HospitalTable | None, targets: list[str], cells: dict[str, Cells], output: Output, report: Report
+    table: HospitalTable | None, targets: list[str], cells: dict[str, Cells], output: Output, report: ImportReport
 ) -> None:
     """Write the data set's table again, with the cells that it had and those that the hospital's table gives."""
     subjects = output.subjects()
@@ -136,7 +136,7 @@ def _store_classes(
     report.classes = count_classes(subjects, cells, targets)
 
 
-def _no_scans(catalogue: Catalogue, report: Report) -> CannotImportError:
+def _no_scans(catalogue: Catalogue, report: ImportReport) -> CannotImportError:
     """Return the error for a source without scans, and report what it holds instead."""
     for study in catalogue:
         for series in study.series:
@@ -148,7 +148,7 @@ def _no_scans(catalogue: Catalogue, report: Report) -> CannotImportError:
     return CannotImportError(f"no DICOM scan found among {report.files} files{remedy}")
 
 
-def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: Report) -> Rules:
+def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: ImportReport) -> Rules:
     """Fill in channels and labels from the last import, else from the export."""
     has_cases = any(state.records())
     earlier = Rules.model_validate(state.setting("rules") if has_cases else {})
@@ -175,7 +175,7 @@ def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: R
     return with_labels(rules, catalogue, neutral_name) if rules.labels is None else rules
 
 
-def _outdated(output: Output, catalogue: Catalogue, report: Report) -> set[str]:
+def _outdated(output: Output, catalogue: Catalogue, report: ImportReport) -> set[str]:
     """Return the cases of other rules that this source can replace.
 
     Raises:
@@ -213,7 +213,7 @@ def _outdated(output: Output, catalogue: Catalogue, report: Report) -> set[str]:
     return outdated
 
 
-def _check_edits(output: Output, report: Report) -> None:
+def _check_edits(output: Output, report: ImportReport) -> None:
     """Stop if a changed case must be converted again. If it stayed, a new label would count as background in it."""
     records = (record for record in output.state.records() if not output.fits(record))
     changed = [file for record in records for file in output.edits.changed(record.name)]
@@ -228,7 +228,7 @@ def _check_edits(output: Output, report: Report) -> None:
         )
 
 
-def _report_conflicts(files: list[str], report: Report) -> None:
+def _report_conflicts(files: list[str], report: ImportReport) -> None:
     message = (
         f"{_CHANGED_BY_HAND}, and its case stays as it is although the source or the rules differ; to follow them, "
         "move the file out of the data set, or else leave the study out of the source"
@@ -243,7 +243,7 @@ def _unwanted_predictions(catalogue: Catalogue, rules: Rules) -> set[str]:
     return {each.header.sop_uid for each in catalogue.drawings() if each.is_prediction and not rules.takes_predictions}
 
 
-def _remove_left_out(outdated: set[str], output: Output, report: Report) -> None:
+def _remove_left_out(outdated: set[str], output: Output, report: ImportReport) -> None:
     """Remove the outdated cases that this import has not replaced. A failure is no reason to lose a case."""
     for record in output.state.records():
         if record.name not in outdated or record.rules == output.rules_digest:
@@ -261,7 +261,7 @@ def _remove_left_out(outdated: set[str], output: Output, report: Report) -> None
 
 
 def _tasks(
-    cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], predictions: set[str], report: Report
+    cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], predictions: set[str], report: ImportReport
 ) -> Iterator[Task]:
     """Yield the cases that the data set does not yet hold in this form."""
     seen = set()
@@ -294,7 +294,7 @@ def _tasks(
         yield Task(record.name, case, parts, output.rules, output.values, output.staging / record.name)
 
 
-def _is_part(record: Record, earlier: Record) -> bool:
+def _is_part(record: ImportedCase, earlier: ImportedCase) -> bool:
     """Return whether a later export repeats a case without some of its slices or drawings."""
     if any(files < earlier.inputs.get(key, 0) for key, files in record.inputs.items()):
         return True
@@ -304,7 +304,7 @@ def _is_part(record: Record, earlier: Record) -> bool:
     return has_nothing_new or not set(earlier.drawn) <= set(record.drawn)
 
 
-def _store(task: Task, outcome: Outcome, output: Output, report: Report) -> None:
+def _store(task: Task, outcome: Outcome, output: Output, report: ImportReport) -> None:
     place = series_place(task.case.first.series)
     if outcome.failure:
         report_failure(task.case.first.series, outcome.failure, report)

@@ -42,7 +42,7 @@ CREATE TABLE IF NOT EXISTS settings (name PRIMARY KEY, value);
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class ImportedCase:
     """An imported case.
 
     Attributes:
@@ -83,11 +83,11 @@ class State:
         """Return 64 hexadecimal digits, which cannot be computed or checked without the key."""
         return _pseudonym(self._key, *identifiers)
 
-    def get(self, name: str) -> Record | None:
+    def get(self, name: str) -> ImportedCase | None:
         row = self._database.execute("SELECT record FROM cases WHERE name = ?", [name]).fetchone()
-        return Record(**json.loads(row[0])) if row else None
+        return ImportedCase(**json.loads(row[0])) if row else None
 
-    def put(self, record: Record) -> None:
+    def put(self, record: ImportedCase) -> None:
         self._database.execute("REPLACE INTO cases VALUES (?, ?)", [record.name, json.dumps(asdict(record))])
 
     def forget(self, name: str) -> None:
@@ -102,7 +102,7 @@ class State:
     def put_digests(self, name: str, digests: dict[str, str]) -> None:
         self._database.execute("REPLACE INTO digests VALUES (?, ?)", [name, json.dumps(digests)])
 
-    def keep_pseudonym(self, record: Record) -> None:
+    def keep_pseudonym(self, record: ImportedCase) -> None:
         """Store a keyed hash of an ID that is about to be erased, so that an opt-out covers its other spellings."""
         if patient_id := record.origin[0]:
             row = [self.pseudonym("spelling", loose(patient_id)), record.patient]
@@ -118,7 +118,7 @@ class State:
         mapping = self.folder / MAPPING
         return not mapping.exists() or path.stat().st_mtime_ns <= mapping.stat().st_mtime_ns
 
-    def records(self) -> Iterator[Record]:
+    def records(self) -> Iterator[ImportedCase]:
         names = self._database.execute("SELECT name FROM cases ORDER BY name").fetchall()
         return filter(None, (self.get(name) for (name,) in names))
 
@@ -231,3 +231,7 @@ def _read_key(root: Path) -> bytes:
 
 def _pseudonym(key: bytes, *identifiers: str) -> str:
     return hmac.new(key, json.dumps(identifiers).encode(), "sha256").hexdigest()
+
+
+Record = ImportedCase
+"""The name of this class up to 0.5."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.importing.catalogue import Catalogue, Study
 from fedward_imaging.importing.output import Output
-from fedward_imaging.importing.report import CannotImportError, Report
+from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import downloads_in
 from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_matching import Matches, match_lines
@@ -27,7 +27,7 @@ class _Person:
     named: Named
 
 
-def leave_out_withdrawn(catalogue: Catalogue, output: Output, report: Report) -> None:
+def leave_out_withdrawn(catalogue: Catalogue, output: Output, report: ImportReport) -> None:
     """Take their studies out of the catalogue and the downloads. The report has only their pseudonyms.
 
     Raises:
@@ -92,7 +92,7 @@ def _pseudonyms(matches: Matches, people: Sequence[_Person]) -> set[str]:
     return {each.pseudonym for each in people if each.named.patients[0] in excluded}
 
 
-def _remove_studies(catalogue: Catalogue, withdrawn: set[str], output: Output, report: Report) -> None:
+def _remove_studies(catalogue: Catalogue, withdrawn: set[str], output: Output, report: ImportReport) -> None:
     downloads = downloads_in(output.state.folder.parent)
     for study in catalogue:
         headers = _headers(study)

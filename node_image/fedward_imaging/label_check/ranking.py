@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from fedward_imaging.datasets.cases import TEST
-from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.datasets.job_cases import Listed
 from fedward_imaging.label_check.pictures import MOST_CASES, Section, draw_case
 from fedward_protocol.label_check.findings import Finding
 from fedward_protocol.plan import Plan

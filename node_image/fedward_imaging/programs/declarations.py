@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import cast
 
 from fedward.declarations import Declarations, Declared
+from fedward_imaging.datasets.description import SPLIT
 from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, open_dataset
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.splits.split_files import SPLIT
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError

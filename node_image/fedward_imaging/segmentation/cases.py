@@ -18,14 +18,13 @@ from numpy.typing import NDArray
 
 from fedward_autoconfig.footprint import segmentation_footprint, target_spacing
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked
-from fedward_imaging.datasets.dataset import Listed, Scan, Split, region_codes, undrawn_regions
-from fedward_imaging.datasets.discovery.layouts import Folder, region_names
-from fedward_imaging.datasets.job_cases import cases_of_job
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder
+from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.regions import check_labels, used_labels
+from fedward_imaging.datasets.regions import check_labels, region_codes, region_names, undrawn_regions, used_labels
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.contacts import without_contacts
+from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax
 from fedward_imaging.training.cache import Arrays

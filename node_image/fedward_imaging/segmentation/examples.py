@@ -9,11 +9,13 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.dataset import read_case
-from fedward_imaging.datasets.discovery.layouts import Case, Folder, region_names, wanted_channels
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.job_cases import cases_of_job
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.outlines import as_pixels, clearest_view, views_of
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from fedward.gpu_memory import is_gpu_out_of_memory
 from fedward_imaging.boxes import BLOCK_VOXELS, Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.components import largest_component
-from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.memory import memory_budget
 from fedward_imaging.segmentation.confidence import LEAST_PROBABILITY, SoftDice
 from fedward_imaging.segmentation.fitted_windows import Windows, fill_with_background, fit_windows

@@ -12,7 +12,7 @@ from monai.networks import nets
 
 from fedward.initial import OUTPUT_TENSORS
 from fedward.weights import read_weights
-from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.doubts.buffers import add_profiles
 from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 from fedward_imaging.segmentation.resnet_unet import ResNetUNet

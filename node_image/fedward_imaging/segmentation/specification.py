@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from fedward_imaging.datasets.discovery.layouts import region_names, wanted_channels
+from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.regions import region_names
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.model import SLICE_NETWORKS
 from fedward_protocol.reasons import Reason, RefusedError

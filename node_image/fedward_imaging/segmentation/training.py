@@ -15,7 +15,7 @@ import torch
 from monai.networks.nets import DynUNet
 
 import fedward
-from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.augmentation import Crop
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.loading import load_batches, worker_count

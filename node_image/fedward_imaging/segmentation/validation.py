@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 import fedward
 from fedward.scores import CaseScores
-from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.doubts.buffers import read_profiles
 from fedward_imaging.doubts.limits import Limits
 from fedward_imaging.segmentation.ballot import Ballot
@@ -25,8 +25,8 @@ from fedward_imaging.segmentation.confidence import ConfidenceTally
 from fedward_imaging.segmentation.excess import Excess
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
 from fedward_imaging.segmentation.loading import worker_count
-from fedward_imaging.segmentation.overlap import Work, overlapped
 from fedward_imaging.segmentation.scores import Mask, score_regions
+from fedward_imaging.segmentation.scoring_threads import Work, overlapped
 from fedward_imaging.segmentation.undrawn import with_undrawn_absorbed
 from fedward_imaging.slice_gaps import is_cut_into_slices
 from fedward_protocol.plan import Plan

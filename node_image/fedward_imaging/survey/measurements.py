@@ -12,8 +12,9 @@ from scipy import ndimage
 
 from fedward_imaging.boxes import Box
 from fedward_imaging.components import components
-from fedward_imaging.datasets.dataset import MOST_LABELS, Scan
+from fedward_imaging.datasets.cases import MOST_LABELS
 from fedward_imaging.datasets.voxels.contacts import have_overlap
+from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.survey.copied_channels import equal_channels
 from fedward_imaging.survey.drawings import Drawing, blank_slices, measure_drawing
 from fedward_imaging.survey.edges import Edges, measure_edges

@@ -8,8 +8,8 @@ from itertools import compress
 
 import numpy as np
 
-from fedward_imaging.datasets.cases import Notice, notice_about
-from fedward_imaging.datasets.discovery.layouts import Folder, is_ct
+from fedward_imaging.datasets.cases import Folder, Notice, notice_about
+from fedward_imaging.datasets.names import is_ct
 from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults
 from fedward_imaging.survey.measurements import Channel, Measurement, Scale

@@ -12,19 +12,20 @@ import numpy as np
 from pydantic import ValidationError
 
 from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations
-from fedward_imaging.datasets.cases import TEST, notice_about
-from fedward_imaging.datasets.dataset import Checked, Scan
+from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.discovery.account import Account, account_of
 from fedward_imaging.datasets.discovery.brats import RELEASES
-from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Case, Folder, walk, wanted_channels
+from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.incomplete import (
     incomplete_notices,
     lacking_channels,
 )
 from fedward_imaging.datasets.inspection import count_files
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.splits.notices import Notice
+from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
 from fedward_imaging.survey.classes import (
     Members,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import numpy as np
 from PIL import Image
 
-from fedward_imaging.datasets.dataset import Scan
+from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.outlines import PLANES as PLANES
 from fedward_imaging.outlines import Colour as Colour
 from fedward_imaging.outlines import Outline, as_pixels, draw, fullest_slice

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.discovery.layouts import Folder, is_ct
+from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.names import is_ct
 from fedward_imaging.datasets.regions import share_values
 from fedward_imaging.survey.measurements import Measurement
 from fedward_protocol.datasets.small_groups import is_small_group

@@ -8,7 +8,7 @@ from itertools import combinations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.discovery.layouts import is_ct, wanted_channels
+from fedward_imaging.datasets.names import is_ct, wanted_channels
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
 from fedward_imaging.survey.measurements import Scale, scale_of

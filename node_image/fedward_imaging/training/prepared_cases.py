@@ -17,7 +17,7 @@ from typing import Any, Generic, cast
 
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Strays, T
-from fedward_imaging.datasets.discovery.layouts import wanted_channels
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.voxels.checks import check_case, check_each
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
 from fedward_imaging.io.formats import DETACHED, ending_of

@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Folder, Unused
-from fedward_imaging.datasets.description import DESCRIPTION, find_description
+from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, find_description
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns
 from fedward_imaging.datasets.discovery.unlabelled import scan_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CLASS
 from fedward_imaging.datasets.splits.patients import describe_patients
-from fedward_imaging.datasets.splits.split_files import SPLIT, SPLIT_FILES
+from fedward_imaging.datasets.splits.split_files import SPLIT_FILES
 from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of, is_unread_image

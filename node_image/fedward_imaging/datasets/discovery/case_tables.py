@@ -13,7 +13,6 @@ from fedward_imaging.datasets.cases import Case, Notice, Unused, Volume, notice_
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks
-from fedward_imaging.datasets.discovery.mask_content import evenly
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, LABEL, PATIENT, SPLIT
@@ -23,6 +22,7 @@ from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table
 from fedward_imaging.datasets.tables.table_search import are_splits, declared_tables, readable_tables, table_split
 from fedward_imaging.datasets.words import relative_path
+from fedward_imaging.samples import evenly
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode

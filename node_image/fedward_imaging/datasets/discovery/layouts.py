@@ -22,6 +22,7 @@ from fedward_imaging.datasets.cases import (
 from fedward_imaging.datasets.description import (
     DESCRIPTION,
     NEEDED,
+    SPLIT,
     VALIDATION_KEYS,
     Description,
     find_description,
@@ -34,13 +35,13 @@ from fedward_imaging.datasets.discovery.listed import find_listed
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, find_masks, has_layers
 from fedward_imaging.datasets.files import image_files, versions, walk
 from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
-from fedward_imaging.datasets.refusals import Choice, UndescribedError
+from fedward_imaging.datasets.refusals import OfferedDescription, UndescribedError
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
-from fedward_imaging.datasets.splits.split_files import SPLIT, with_test_scans
+from fedward_imaging.datasets.splits.split_files import with_test_scans
 from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks, with_unread_lists
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
@@ -90,7 +91,9 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     return _with_patients_and_split(folder, description, files)
 
 
-def _usable_choices(root: Path, description: Description, files: list[Path], choices: Iterable[Choice]) -> list[Choice]:
+def _usable_choices(
+    root: Path, description: Description, files: list[Path], choices: Iterable[OfferedDescription]
+) -> list[OfferedDescription]:
     from fedward_imaging.datasets.discovery.trials import usable_choices  # layouts are imported without image libraries
 
     others = [path for path in files if not ending_of(path.name)]

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,6 +17,7 @@ from fedward_imaging.datasets.voxels.shades import distinct_values, is_almost_bl
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import read_file
+from fedward_imaging.samples import evenly
 from fedward_protocol.reasons import RefusedError
 
 _FEW_VALUES = 4
@@ -32,8 +33,6 @@ _MOST_KINDS = 256
 _SAMPLE = 24
 _VOTES = 2
 _MOST_VOXELS = 1 << 20
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,11 +71,6 @@ def kinds_of(root: Path, images: Sequence[Path]) -> list[list[Path]]:
         pattern = tuple(tuple(piece if piece in common else "" for piece in part) for part in parts)
         kinds[pattern, ending_of(path.name)].append(path)
     return list(kinds.values())
-
-
-def evenly(items: Sequence[T], count: int) -> Sequence[T]:
-    """Return at most `count` items, spread over all."""
-    return items[:: math.ceil(len(items) / count)] if items else items
 
 
 def content_of(path: Path) -> Content | None:

@@ -16,14 +16,15 @@ from fedward_imaging.datasets.discovery.case_tables import MASK_LABEL, linking_t
 from fedward_imaging.datasets.discovery.conventions import is_named_mask
 from fedward_imaging.datasets.discovery.described import described_cases, nothing_fits, without_unlabelled_splits
 from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
-from fedward_imaging.datasets.discovery.mask_content import content_of, evenly
+from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import with_named_labels
 from fedward_imaging.datasets.discovery.pairing import without_other_masks
 from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tables
 from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.path_patterns import LABEL
-from fedward_imaging.datasets.refusals import Choice, ExplainedError, UndescribedError
+from fedward_imaging.datasets.refusals import ExplainedError, OfferedDescription, UndescribedError
 from fedward_imaging.io.formats import SEGMENTS, ending_of
+from fedward_imaging.samples import evenly
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
@@ -124,13 +125,13 @@ def _proposed(root: Path, description: Description, files: Sequence[Path]) -> Ca
     raise UndescribedError("a table seems to give each scan its mask", lambda: choices)
 
 
-def _refuse_joined_rows(root: Path, found: CaseList, table: Choice, suggestions: Suggestions) -> None:
+def _refuse_joined_rows(root: Path, found: CaseList, table: OfferedDescription, suggestions: Suggestions) -> None:
     """Ask about a table that joins masks, as about the same files without a table."""
     volumes = [volume for case in found.cases for volume in (case.label, *case.masks.values()) if volume]
     if not (found.telling_columns or rivals.joins_masks(root, [(each.path, *each.further) for each in volumes])):
         return
 
-    def suggest() -> Iterator[Choice]:
+    def suggest() -> Iterator[OfferedDescription]:
         # Patterns would lose what else the table gives.
         if not any(case.patient or case.side or case.masks for case in found.cases):
             links = [(case, path) for case in found.cases for _, path in mask_files(case)]

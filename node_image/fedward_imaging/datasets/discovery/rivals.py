@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
-from fedward_imaging.datasets.discovery.mask_content import evenly
 from fedward_imaging.datasets.discovery.suggestions import Link
 from fedward_imaging.datasets.splits.patient_folders import are_named_patients, are_parts
 from fedward_imaging.datasets.splits.split_names import folder_split, split_of_text
 from fedward_imaging.datasets.words import Words, folders_of, path_words, pieces_of
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import read_grid
+from fedward_imaging.samples import evenly
 
 SEVERAL_SCANS = "a mask is named after several scans"
 SEVERAL_MASKS = "scans have several masks, which may be those of several labels, observers or objects"

@@ -15,21 +15,24 @@ from fedward_imaging.datasets.description import Description, parse_description
 from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL, with_mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan
 from fedward_imaging.datasets.discovery.described import described_cases, without_unlabelled_splits
-from fedward_imaging.datasets.discovery.mask_content import evenly, kinds_of, mask_kinds
+from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
 from fedward_imaging.datasets.discovery.masks import is_modality
 from fedward_imaging.datasets.discovery.pairing import find_partners, without_other_masks
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns, rough_pattern
 from fedward_imaging.datasets.files import image_files
-from fedward_imaging.datasets.refusals import Choice
+from fedward_imaging.datasets.refusals import OfferedDescription
 from fedward_imaging.datasets.splits.patient_folders import are_collections, folders_at, grouping_folders, joining_level
 from fedward_imaging.datasets.words import Words, path_words, pieces_of, relative_path
 from fedward_imaging.io.formats import ending_of
+from fedward_imaging.samples import evenly
 from fedward_protocol.datasets.channels import channel_name
 
 Link = tuple[Case, Path]
 """A scan, and a mask that may belong to it."""
 
-WRITE_TABLE = Choice('a table that you write, with the columns "image" and "mask"', {"caseTable": "cases.csv"})
+WRITE_TABLE = OfferedDescription(
+    'a table that you write, with the columns "image" and "mask"', {"caseTable": "cases.csv"}
+)
 
 _LABEL_EACH = "a label for each kind of mask"
 _TRIED_CASES = 3
@@ -44,14 +47,14 @@ class Suggestions:
     description: Description
     files: Sequence[Path]
 
-    def for_links(self, links: Sequence[Link]) -> Iterator[Choice]:
+    def for_links(self, links: Sequence[Link]) -> Iterator[OfferedDescription]:
         """Yield a description for each kind of scan and of mask, and those that use all kinds together."""
         has_several_scans = len({mask for _, mask in links}) < len(links)
         kinds = self._kinds(links, [(scan.files[0], mask) for scan, mask in links]) if has_several_scans else {}
         choices = list(self.for_scans(kinds) if len(kinds) > 1 else self._for_masks("", links))
         yield from choices or self._to_correct([scan.files[0] for scan, _ in links], [mask for _, mask in links])
 
-    def for_scans(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
+    def for_scans(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[OfferedDescription]:
         """Yield a description for each kind of scan, and one with all kinds as channels and the masks of the first."""
         for name, links in islice(kinds.items(), _MOST_KINDS):
             named = [(_with_channel(scan, name), mask) for scan, mask in links]
@@ -68,7 +71,7 @@ class Suggestions:
         if any(len(scan.images) > 1 for scan, _ in links):
             yield from self._for_masks("all scans as channels", links)
 
-    def for_mixed_masks(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
+    def for_mixed_masks(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[OfferedDescription]:
         """Yield the descriptions for scans that each have a mask of one of several kinds."""
         for name, own in islice(kinds.items(), _MOST_KINDS):
             yield from self._choice([f'only the masks "{name}"'], {"": own})
@@ -78,7 +81,7 @@ class Suggestions:
             WRITE_TABLE
         ]
 
-    def for_unpaired(self) -> Iterator[Choice]:
+    def for_unpaired(self) -> Iterator[OfferedDescription]:
         """Yield descriptions for a folder in which no mask was found to be named after a scan."""
         base = self.description.folder
         images = image_files(self.files)
@@ -88,7 +91,7 @@ class Suggestions:
             yield from self.for_links(links)
             return
         kinds = sorted(kinds_of(base, images), key=len, reverse=True)[: _MOST_KINDS - 1]
-        choices: list[Choice] = []
+        choices: list[OfferedDescription] = []
         for one, other in permutations(kinds, 2):
             is_possible = not is_named_mask(base, one[0]) and (not is_named_scan(base, other[0]) or not masks)
             if is_possible and (links := self._partners(one, other)):
@@ -99,7 +102,7 @@ class Suggestions:
         elif not choices and kinds:
             yield from self._to_correct(kinds[0], kinds[1] if len(kinds) > 1 else [])
 
-    def _for_masks(self, about_scans: str, links: Sequence[Link]) -> Iterator[Choice]:
+    def _for_masks(self, about_scans: str, links: Sequence[Link]) -> Iterator[OfferedDescription]:
         if len({scan.image_files for scan, _ in links}) == len(links):
             yield from self._choice([about_scans or "each scan with its mask"], {"": links})
             return
@@ -112,7 +115,7 @@ class Suggestions:
             yield from self._choice([about_scans, _LABEL_EACH], kinds)
         yield from self._choice([about_scans, "all masks of a scan joined into one"], {"": links})
 
-    def _choice(self, meaning: Sequence[str], by_label: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
+    def _choice(self, meaning: Sequence[str], by_label: Mapping[str, Sequence[Link]]) -> Iterator[OfferedDescription]:
         scans = {}
         masks = defaultdict(list)
         for label, links in by_label.items():
@@ -130,7 +133,7 @@ class Suggestions:
                     as_empty = f"{choice.meaning}, if a scan without one of these masks does not show that label"
                     yield replace(choice, meaning=as_empty, fields={**choice.fields, "missingMasks": "empty"})
 
-    def for_cases(self, meaning: str, cases: Sequence[Case]) -> Iterator[Choice]:
+    def for_cases(self, meaning: str, cases: Sequence[Case]) -> Iterator[OfferedDescription]:
         """Yield the patterns that give these cases, if there are any."""
         base = self.description.folder
         if fields := checked_patterns(base, cases, self.files):
@@ -139,7 +142,7 @@ class Suggestions:
             most = max(len(case.images) + len(case.masks) for case in cases)
             complete = [case for case in cases if len(case.images) + len(case.masks) == most]
             sample = tuple(path for case in evenly(complete, _TRIED_CASES) for path in case.files)
-            yield Choice(meaning, fields, len(cases), unlabelled, sample)
+            yield OfferedDescription(meaning, fields, len(cases), unlabelled, sample)
 
     def _with_patients(self, cases: Sequence[Case]) -> Iterator[tuple[str, Sequence[Case]]]:
         """Yield the cases with each level of folders that may be the patients, the outer one first."""
@@ -163,7 +166,7 @@ class Suggestions:
             plain["_".join(word for word in name.split("_") if word in folders and not word.isdecimal())] = links
         return plain if len(plain) == len(kinds) and all(plain) else kinds
 
-    def _to_correct(self, scans: Sequence[Path], masks: Sequence[Path]) -> Iterator[Choice]:
+    def _to_correct(self, scans: Sequence[Path], masks: Sequence[Path]) -> Iterator[OfferedDescription]:
         base = self.description.folder
 
         def pattern(paths: Sequence[Path]) -> str:
@@ -171,7 +174,7 @@ class Suggestions:
 
         mask_path = pattern(masks) if masks else "masks/{case}" + ending_of(scans[0].name)
         meaning = "a first guess for you to correct, in which {case} must be the same text for a scan and its mask"
-        yield Choice(meaning, {"scanPath": pattern(scans), "maskPath": mask_path})
+        yield OfferedDescription(meaning, {"scanPath": pattern(scans), "maskPath": mask_path})
         yield WRITE_TABLE
 
     def _kinds(self, links: Sequence[Link], pairs: Sequence[tuple[Path, Path]]) -> dict[str, list[Link]]:
@@ -212,13 +215,13 @@ class Suggestions:
         return [(_scan(found[0]), mask) for mask, found in nearest.items() if len(found) == 1]
 
 
-def for_tables(tables: Iterable[Mapping[str, Any]]) -> list[Choice]:
+def for_tables(tables: Iterable[Mapping[str, Any]]) -> list[OfferedDescription]:
     """Return a choice for each table that links scans and masks, and one for all if they have the same columns."""
-    choices = [Choice(f"the rows of {fields['caseTable']}", fields) for fields in tables]
+    choices = [OfferedDescription(f"the rows of {fields['caseTable']}", fields) for fields in tables]
     paths = [each.fields["caseTable"] for each in choices]
     together = {json.dumps({**each.fields, "caseTable": paths}) for each in choices}
     if len(together) == 1 < len(choices):
-        choices.insert(0, Choice("the rows of all tables", json.loads(together.pop())))
+        choices.insert(0, OfferedDescription("the rows of all tables", json.loads(together.pop())))
     return choices[:_MOST_KINDS]
 
 

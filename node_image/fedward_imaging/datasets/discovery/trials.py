@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.refusals import Choice
+from fedward_imaging.datasets.refusals import OfferedDescription
 from fedward_imaging.datasets.voxels.checks import check_case
 from fedward_imaging.io.reading import read_grid
 from fedward_protocol.reasons import Reason, RefusedError
@@ -17,14 +17,14 @@ Find = Callable[[Mapping[str, Any], Sequence[Path]], Folder]
 """Returns the data set that fields of dataset.json make of some files."""
 
 
-def usable_choices(choices: Iterable[Choice], find: Find) -> list[Choice]:
+def usable_choices(choices: Iterable[OfferedDescription], find: Find) -> list[OfferedDescription]:
     """Leave out the descriptions that give no usable case. If none gives one, the files are at fault, and all stay."""
     offered = list(choices)
     usable = [each for choice in offered for each in _tried(choice, find)]
     return usable or [replace(each, meaning=f"{each.meaning}, once the files are corrected") for each in offered]
 
 
-def _tried(choice: Choice, find: Find) -> Iterator[Choice]:
+def _tried(choice: OfferedDescription, find: Find) -> Iterator[OfferedDescription]:
     """Yield a choice if it works, as it is or with its channels on the masks' grid."""
     if not choice.sample:
         yield choice

@@ -7,13 +7,13 @@ from contextlib import suppress
 from dataclasses import replace
 
 from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits import patient_folders
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders, unfollowed_folder_notices
 from fedward_imaging.datasets.splits.patients import declared_patients, group_cases, shared_folder_notices
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, proposals_in, propose, resolve
-from fedward_imaging.datasets.splits.split_files import SPLIT, declared_split, fold_notices, follow_split_json
+from fedward_imaging.datasets.splits.split_files import declared_split, fold_notices, follow_split_json
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError

@@ -12,15 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALIDATION, Case, Folder, Notice
-from fedward_imaging.datasets.description import DESCRIPTION, TEST_KEYS, VALIDATION_KEYS, Description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, proposals_in, propose, resolve
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
-
-SPLIT = "split.json"
 
 _FOLDS = "splits_final.json"
 _TABLE = "meta.csv"

@@ -11,10 +11,9 @@ from itertools import islice
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.description import SPLIT, Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
-from fedward_imaging.datasets.splits.split_files import SPLIT
 from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header

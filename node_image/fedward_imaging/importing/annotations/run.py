@@ -30,7 +30,7 @@ from fedward_imaging.importing.annotations.painting import paint
 from fedward_imaging.importing.annotations.qupath import read_qupath
 from fedward_imaging.importing.annotations.shapes import UNCLASSIFIED, AnnotationError, Picture
 from fedward_imaging.importing.annotations.unclassified import Objects
-from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_imaging.importing.state import is_empty_folder
 from fedward_imaging.io.formats import PICTURES, ending_of, without_ending
 from fedward_imaging.io.reading import read_file
@@ -75,7 +75,7 @@ class _Case:
 
 
 def import_annotations(
-    export: Export, out: Path | None, report: Report, progress: Progress, line_width: int | None = None
+    export: Export, out: Path | None, report: ImportReport, progress: Progress, line_width: int | None = None
 ) -> None:
     """Write a data set into a new folder, or without `out` only report what it would hold.
 
@@ -102,7 +102,7 @@ def import_annotations(
                 path.rename(target)
 
 
-def _opt_outs(folders: Sequence[Path], report: Report) -> list[Line]:
+def _opt_outs(folders: Sequence[Path], report: ImportReport) -> list[Line]:
     lines: list[Line] = []
     for folder in folders:
         try:
@@ -115,7 +115,7 @@ def _opt_outs(folders: Sequence[Path], report: Report) -> list[Line]:
 class _Import:
     """Reads the annotations twice, first for labels and names, so that only one file's are in memory."""
 
-    def __init__(self, export: Export, out: Path, report: Report, line_width: int | None) -> None:
+    def __init__(self, export: Export, out: Path, report: ImportReport, line_width: int | None) -> None:
         self._line_width = line_width
         self._masks: dict[Path, Path] = {}
         self._outlined: set[Path] = set()

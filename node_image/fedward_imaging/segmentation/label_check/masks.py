@@ -14,7 +14,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.datasets.job_cases import Listed
 from fedward_imaging.label_check.pictures import MOST_CASES, Section
 from fedward_imaging.label_check.ranking import Doubt, by_patient
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
@@ -23,7 +23,7 @@ from fedward_imaging.segmentation.label_check.comparison import Comparison, comp
 from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_of, region_doubts
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
 from fedward_imaging.segmentation.loading import worker_count
-from fedward_imaging.segmentation.overlap import Work, overlapped
+from fedward_imaging.segmentation.scoring_threads import Work, overlapped
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.undrawn import with_undrawn_absorbed
 from fedward_imaging.slice_gaps import slicing_axis

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Folder
+from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_protocol.datasets.label_values import paint_regions
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.plan import Data, LabelValue

@@ -13,10 +13,11 @@ import torch
 from numpy.typing import NDArray
 
 from fedward_autoconfig.draft import show_names
-from fedward_imaging.datasets.discovery.layouts import Case, region_names, wanted_channels
-from fedward_imaging.datasets.discovery.unlabelled import read_images
-from fedward_imaging.datasets.splits.notices import FINDINGS
-from fedward_imaging.datasets.voxels.scans import Images
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.regions import region_names
+from fedward_imaging.datasets.voxels.findings import FINDINGS
+from fedward_imaging.datasets.voxels.scans import Images, read_images
 from fedward_imaging.doubts.buffers import read_profiles
 from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE
 from fedward_imaging.doubts.scan_check import ScanCheck

@@ -21,8 +21,9 @@ from fedward_imaging.classification.network import Network
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.classification.scores import score_cases
 from fedward_imaging.datasets.cases import TRAINING, VALIDATION
-from fedward_imaging.datasets.dataset import Split, patients_of
-from fedward_imaging.datasets.examples import Example
+from fedward_imaging.datasets.classified_cases import Example
+from fedward_imaging.datasets.job_cases import Split
+from fedward_imaging.datasets.selection import check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.doubts.calibration import Calibration, describable
 from fedward_imaging.doubts.limits import first_rows
@@ -52,7 +53,7 @@ def main() -> None:
     conflicts = classifier.conflicts(plan.model, plan.data, plan.training)
     for field, text in (*conflicts, *misplaced_fields(plan.model.built_in_task, plan.sections)):
         raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
-    patients_of([], plan.data.patient_pattern)  # refuses what is no regular expression
+    check_patient_pattern(plan.data)
     reuse_freed_memory()
     if classifier.architecture_of(plan.model).is_frozen:
         _train_head(job, plan)

@@ -11,7 +11,7 @@ from itertools import takewhile
 from typing import Any, TypeAlias
 
 import fedward
-from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.datasets.job_cases import Listed
 from fedward_imaging.label_check.ranking import Doubt, by_patient, ranked
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file

@@ -12,7 +12,7 @@ import torch
 import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.datasets.cases import TEST, VALIDATION
-from fedward_imaging.datasets.dataset import patients_of
+from fedward_imaging.datasets.selection import check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
@@ -68,7 +68,7 @@ def main() -> None:
     device, threads = prepare_device()
     reuse_freed_memory()
     if not job.folders:
-        patients_of([], plan.data.patient_pattern)  # refuses what is no regular expression
+        check_patient_pattern(plan.data)
         check_network(plan)
     torch.manual_seed(seed_of(plan.seed, "initial model"))
     network = build_network(plan)

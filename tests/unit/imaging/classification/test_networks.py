@@ -12,7 +12,7 @@ from fedward_cli.prediction.dicom_inputs import find_dicom
 from fedward_cli.prediction.dicom_results import as_files
 from fedward_imaging.classification.logistic import UNKNOWN, log_losses
 from fedward_imaging.datasets.cases import Case, Folder, Volume
-from fedward_imaging.datasets.examples import Example
+from fedward_imaging.datasets.classified_cases import Example
 from fedward_imaging.datasets.voxels.scans import read_case, read_images
 from fedward_protocol.reasons import RefusedError
 

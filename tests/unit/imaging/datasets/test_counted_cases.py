@@ -3,7 +3,7 @@
 import pytest
 from tests.unit.imaging.datasets.classified_sites import site
 
-from fedward_imaging.datasets.examples import load_checked_examples
+from fedward_imaging.datasets.classified_cases import load_checked_examples
 from fedward_imaging.datasets.voxels.checks import check
 from fedward_protocol.plan import Data
 

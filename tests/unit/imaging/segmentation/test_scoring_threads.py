@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from fedward_imaging.segmentation.overlap import overlapped
+from fedward_imaging.segmentation.scoring_threads import overlapped
 
 
 def test_results_keep_their_order_although_a_later_case_ends_first():
