@@ -4,13 +4,16 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from tests.unit.cli.importing.exports import LIVER, write_study
 from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 from tests.unit.node.trainer.brats_folders import a_plan
+from typer.testing import CliRunner
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset
+from fedward_cli.main import app
 from fedward_imaging.datasets.inspection import inspect
-from fedward_imaging.datasets.opening import Exclusion, open_dataset
+from fedward_imaging.datasets.opening import Exclusion, open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.plan import Data
 
@@ -63,6 +66,29 @@ def data_split(root):
     return {"training": copied - set(listed["validation"]), "validation": set(listed["validation"])}
 
 
+def repeated_import(root):
+    """Import the same visits from DICOM, declare the same under their pseudonyms, and import them again."""
+    source, out = root.parent / "export", root.parent / "imported"
+
+    def run_import():
+        arguments = ["data", "import", str(source), str(out), "--workers=1"]
+        ended = CliRunner().invoke(app, arguments, env={"XDG_STATE_HOME": str(root.parent / "state")})
+        assert ended.exit_code == 0, ended.output
+        dataset = open_dataset(out, Selection.for_check(Data.model_validate(DATA)))
+        # The first voxel of a scan is the number of its visit.
+        return dataset.check(scan_reader(dataset.channels, lambda _, scan: CASES[int(scan.image[0, 0, 0, 0])])).used
+
+    for number, name in enumerate(CASES):
+        write_study(source, number, {"Liver": LIVER}, PatientID=name[:2])
+    imported = {each.checked.kept: each for each in run_import()}
+    splits = EXPECTED | {"training": EXPECTED["training"] | {SET_ASIDE, "P2_b"} | OPTED_OUT}
+    listed = {split: [imported[name].case.name for name in names] for split, names in splits.items()}
+    (out / "split.json").write_text(json.dumps(listed))
+    (out / "opt-out.txt").write_text(imported["P1_a"].patient)
+    declare(out, setAside=[imported[SET_ASIDE].case.name])
+    return by_split((each.checked.kept, each.split) for each in run_import())
+
+
 def segmentation(root):
     from fedward_imaging.segmentation.cases import load_cases
 
@@ -85,6 +111,7 @@ def classification(root):
 WITHOUT_TEST = ("training", "validation")
 PATHS = {
     declarations: tuple(EXPECTED),
+    repeated_import: tuple(EXPECTED),
     data_check: tuple(EXPECTED),
     data_split: WITHOUT_TEST,
     segmentation: tuple(EXPECTED),
