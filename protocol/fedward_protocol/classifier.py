@@ -9,18 +9,14 @@ from dataclasses import dataclass
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.dinov2_sizes import COLOURS as COLOURS
+from fedward_protocol.dinov2_sizes import DEPTH as DEPTH
+from fedward_protocol.dinov2_sizes import PATCH_SIDE as PATCH_SIDE
+from fedward_protocol.dinov2_sizes import WIDTH as WIDTH
 from fedward_protocol.plan import Data, Model, Network, Plan, Target, Training, metric_name
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
 
-PATCH_SIDE = 14
-"""Pixels of the squares that the backbone divides a picture into."""
-WIDTH = 384
-"""Values of one of the backbone's tokens."""
-DEPTH = 12
-"""Blocks of the published backbone."""
-COLOURS = 3
-"""Channels that the backbone takes at a time."""
 FIRST_STEP = 3
 """The round in which an exact head first moves. Those before average the features' statistics, and a first gradient."""
 SOLVER = "solver."

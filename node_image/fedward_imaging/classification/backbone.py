@@ -2,35 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import timm
 import torch
-from torch.nn import functional
 
 from fedward.weights import read_weights
-from fedward_imaging.classification.pictures import in_colour
-from fedward_protocol.classifier import PATCH_SIDE, WIDTH
+from fedward_imaging.training.dinov2 import TIMM_NAME, in_colour, load_published
+from fedward_imaging.training.dinov2 import is_published as is_published
 
 _SLICES_AT_A_TIME = 8
 _IMAGENET_MEAN = (0.485, 0.456, 0.406)
 _IMAGENET_STD = (0.229, 0.224, 0.225)
-
-_OUTER_NAMES = {
-    "cls_token": "embeddings.cls_token",
-    "patch_embed.proj.weight": "embeddings.patch_embeddings.projection.weight",
-    "patch_embed.proj.bias": "embeddings.patch_embeddings.projection.bias",
-    "norm.weight": "layernorm.weight",
-    "norm.bias": "layernorm.bias",
-}
-_BLOCK_NAMES = {
-    "attn.proj": "attention.output.dense",
-    "ls1.gamma": "layer_scale1.lambda1",
-    "ls2.gamma": "layer_scale2.lambda1",
-}
-"""The names of timm and those of the published file, where they differ."""
 
 
 class Backbone(torch.nn.Module):
@@ -44,8 +29,7 @@ class Backbone(torch.nn.Module):
     def __init__(self, size: Sequence[int], depth: int) -> None:
         super().__init__()
         width, height = size
-        self._grid = (height // PATCH_SIDE, width // PATCH_SIDE)
-        self.vit: Any = timm.create_model("vit_small_patch14_dinov2", img_size=(height, width), depth=depth)
+        self.vit: Any = timm.create_model(TIMM_NAME, img_size=(height, width), depth=depth)
 
     def forward(self, pictures: torch.Tensor) -> torch.Tensor:
         """Return the features (slices, `slice_features`) of pictures (slices, channels, height, width) from 0 to 1."""
@@ -65,32 +49,4 @@ class Backbone(torch.nn.Module):
     def load_published(self, file: Path) -> None:
         """Load the safetensors file of facebook/dinov2-small."""
         published = {name: torch.from_numpy(values) for name, values in read_weights(file).items()}
-        weights = {name: _published_tensor(name, published) for name in self.vit.state_dict() if name != "pos_embed"}
-        weights["pos_embed"] = self._resized_positions(published["embeddings.position_embeddings"])
-        self.vit.load_state_dict(weights)
-
-    def _resized_positions(self, positions: torch.Tensor) -> torch.Tensor:
-        """Interpolate the position embeddings to this size of picture, as the published model does for each call."""
-        side = round((positions.shape[1] - 1) ** 0.5)
-        square = positions[:, 1:].reshape(1, side, side, WIDTH).permute(0, 3, 1, 2)
-        resized = functional.interpolate(square, self._grid, mode="bicubic")
-        return torch.cat([positions[:, :1], resized.flatten(2).transpose(1, 2)], dim=1)
-
-
-def is_published(tensors: Container[str]) -> bool:
-    """Return whether a file's tensors include those of facebook/dinov2-small."""
-    return _OUTER_NAMES["cls_token"] in tensors
-
-
-def _published_tensor(name: str, published: Mapping[str, torch.Tensor]) -> torch.Tensor:
-    if name in _OUTER_NAMES:
-        return published[_OUTER_NAMES[name]]
-    _, number, inner = name.split(".", 2)
-    block = f"encoder.layer.{number}"
-    if inner.startswith("attn.qkv."):
-        kind = inner.removeprefix("attn.qkv.")
-        parts = [published[f"{block}.attention.attention.{part}.{kind}"] for part in ("query", "key", "value")]
-        return torch.cat(parts)
-    for own, other in _BLOCK_NAMES.items():
-        inner = inner.replace(own, other)
-    return published[f"{block}.{inner}"]
+        load_published(self.vit, published)

@@ -9,8 +9,9 @@ from torch.nn import functional
 
 from fedward_imaging.datasets.voxels.scans import Images, Scan
 from fedward_imaging.training.dimensions import check_dimensions
+from fedward_imaging.training.dinov2 import in_colour as in_colour
 from fedward_imaging.training.plausibility import lacks_eight_bits
-from fedward_protocol.classifier import COLOURS, architecture_of
+from fedward_protocol.classifier import architecture_of
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
@@ -55,18 +56,6 @@ def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
 def normalizations(plan: Plan) -> tuple[Normalization, ...]:
     """Return how each channel is scaled."""
     return normalization_of(plan)
-
-
-def in_colour(pictures: torch.Tensor) -> torch.Tensor:
-    """Show channels three at a time as red, green and blue; a last single one is grey.
-
-    (slices, channels, height, width) becomes (slices, groups, 3, height, width).
-    """
-    groups = []
-    for group in torch.split(pictures, COLOURS, dim=1):
-        filling = group.mean(dim=1, keepdim=True).expand(-1, COLOURS - group.shape[1], -1, -1)
-        groups.append(torch.cat([group, filling], dim=1))
-    return torch.stack(groups, dim=1)
 
 
 def chosen_slices(stack: NDArray[np.float32], most: int) -> list[int]:

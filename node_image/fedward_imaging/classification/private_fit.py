@@ -8,25 +8,19 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from typing import Protocol
 
 import numpy as np
 
 from fedward_imaging.classification import head
 from fedward_imaging.classification.head import MEAN, Tensors
 from fedward_imaging.classification.logistic import Classes, Floats, residuals
+from fedward_imaging.training.private_mean import Noise as Noise
+from fedward_imaging.training.private_mean import private_mean
 from fedward_protocol.plan import Plan
 
 _MOST_MEAN_ROUNDS = 4
 _BIAS_INPUT = 0.2
 """Relative to the length of the other inputs. With an input of 1, the bias would hardly move."""
-
-
-class Noise(Protocol):
-    """Makes a sum over patients private."""
-
-    def noisy_mean(self, total: Floats, bound: float, patients: int, largest_weight: float) -> Floats:
-        """Return the mean with noise, given a sum to which no patient adds more than the length `bound`."""
 
 
 class PrivateFit:
@@ -78,13 +72,4 @@ class PrivateFit:
 
     def _release(self, of_patient: Callable[[list[int]], Floats], bound: float, tensors: Tensors) -> Floats:
         """Return the noisy mean of the patients' values, each clipped to the length `bound`."""
-
-        def clipped(cases: list[int]) -> Floats:
-            values = of_patient(cases).astype(np.float64)
-            length = float(np.linalg.norm(values))
-            # A model that overflows for one patient must not show that through an update that is not finite.
-            return values * (bound / max(bound, length)) if math.isfinite(length) else np.zeros_like(values)
-
-        total = np.asarray(sum(map(clipped, self._cases_of.values())))
-        largest_weight = max(float(np.abs(each).max()) for each in tensors.values())
-        return self._noise.noisy_mean(total, bound, self.patients, largest_weight)
+        return private_mean(map(of_patient, self._cases_of.values()), bound, self._noise, tensors.values())

@@ -1,0 +1,44 @@
+"""Release a mean over patients with differential privacy: clip each patient's part, and add noise to their sum."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Protocol
+
+import numpy as np
+
+from fedward_imaging.classification.logistic import Floats
+
+
+class Noise(Protocol):
+    """Makes a sum over patients private."""
+
+    def noisy_mean(self, total: Floats, bound: float, patients: int, largest_weight: float) -> Floats:
+        """Return the mean with noise, given a sum to which no patient adds more than the length `bound`."""
+
+
+def private_mean(parts: Iterable[Floats], bound: float, noise: Noise, model: Iterable[Floats]) -> Floats:
+    """Return the noisy mean of one array for each patient.
+
+    Args:
+        parts: the patients' arrays, of which only one is held at a time.
+        bound: the length to which each is clipped.
+        noise: is added to their sum.
+        model: the tensors that the site received, beside which the noise must not be rounded away.
+    """
+    total: Floats = np.zeros(())
+    patients = 0
+    for part in parts:
+        total = total + clipped(part, bound)
+        patients += 1
+    largest_weight = max(float(np.abs(each).max()) for each in model)
+    return noise.noisy_mean(total, bound, patients, largest_weight)
+
+
+def clipped(part: Floats, bound: float) -> Floats:
+    """Return an array in double precision, shortened to the length `bound` if it is longer."""
+    values = part.astype(np.float64)
+    length = float(np.linalg.norm(values))
+    # A model that overflows for one patient must not show that through an update that is not finite.
+    return values * (bound / max(bound, length)) if math.isfinite(length) else np.zeros_like(values)
