@@ -1,7 +1,8 @@
 """Segmentation of real hospitals' data with differential privacy for each patient.
 
 `python -m bench private_segmentation DIR [OUT [ARMS]]` takes the arguments of `bench hospitals`, and has its test
-patients. `automatic` sets nothing but ε; `unet` trains a U-Net from random weights instead.
+patients. `automatic` sets nothing but ε, and with `shared` the sites also share the noise. `dp-sgd` is what the rules
+choose without a DINOv2Probe, and `unet` trains a U-Net from random weights.
 """
 
 from __future__ import annotations
@@ -15,7 +16,12 @@ from bench.data_sets import hold_out_test_patients
 from bench.hospitals import Arm, mean, result_of
 
 PRIVATE = {"training.differentialPrivacy.targetEpsilon": 8}
-ARMS = {"automatic": PRIVATE, "unet": PRIVATE | {"model.network.name": "DynUNet"}}
+ARMS = {
+    "automatic": PRIVATE,
+    "shared": PRIVATE | {"training.differentialPrivacy.sharedNoise.colludingSites": 1, "rounds.quorum": "100%"},
+    "dp-sgd": PRIVATE | {"training.optimizer.name": "AdamW"},
+    "unet": PRIVATE | {"model.network.name": "DynUNet"},
+}
 
 
 def rows(source: str = "", out: str = "out/private", wanted: str = ",".join(ARMS)) -> Iterator[Row]:

@@ -9,6 +9,7 @@ from enum import Enum, auto, unique
 from typing import Any
 
 from fedward_autoconfig.fields import read_field
+from fedward_protocol.plan.model import DINOV2_PROBE
 
 Release = tuple[int, int]
 """The major and the minor number of a version."""
@@ -82,6 +83,7 @@ class Capability(Enum):
 
     ANCESTORS = Requirement((0, 6), Provider.BOTH, "a record of the jobs that trained model.initial")
     COARSE_PROFILE = Requirement((0, 6), Provider.BOTH, "a coarse scan profile", "training.coarseProfile", bool)
+    PROBE = Requirement((0, 6), Provider.BOTH, f"a {DINOV2_PROBE}", "model.network.name", lambda it: it == DINOV2_PROBE)
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a spec, as camelCase JSON, uses the `field` of this capability."""

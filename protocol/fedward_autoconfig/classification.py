@@ -11,6 +11,7 @@ from fedward_autoconfig.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.prediction_checks import choose_prediction_checks
+from fedward_autoconfig.private_sums import choose_secure_sum, signal_to_noise
 from fedward_autoconfig.scores import choose_score_noise
 from fedward_autoconfig.targets import choose_classes
 from fedward_protocol.classifier import COLOURS, FIRST_STEP, Architecture, case_features
@@ -18,7 +19,6 @@ from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
-from fedward_protocol.privacy.gaussian import gaussian_mu
 from fedward_protocol.tasks import CLASSIFICATION
 
 _SIDE = 224
@@ -27,7 +27,6 @@ _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
 _SECONDS_PER_PICTURE = 0.5
 """The time on a slow CPU core, for the deadline."""
-_LEAST_WEIGHT_CAP = 1024
 
 _PENALTIES = 7
 _STRONGEST_PENALTY = 3000
@@ -71,9 +70,7 @@ def configure_classification(draft: Draft, pool: Pool, memory_gib: float) -> Non
         _choose_fine_tuning(draft, architecture, samples, pictures, memory_gib)
     choose_score_noise(draft, CLASSIFICATION, max(samples))
     choose_prediction_checks(draft)
-    if draft.get("aggregation.secure"):
-        reason = "every site counts with all its cases, also if they become more"
-        draft.choose("training.weightCap", max(_LEAST_WEIGHT_CAP, 4 * max(samples)), reason)
+    choose_secure_sum(draft, samples)
     hours = min(math.ceil(5 * pool.cases * pictures * _SECONDS_PER_PICTURE / 3600), 9999)
     draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
 
@@ -162,18 +159,10 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
 def _choose_private_head(draft: Draft, samples: list[int]) -> None:
     """Choose from public numbers only: the budget, the numbers of patients, and the size of the head."""
     private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
-    noisy_sites: float = len(samples)
-    if private.shared_noise:
-        draft.choose("aggregation.secure", True, "shared noise protects only the sum of the updates")
-        noisy_sites /= max(1, len(samples) - private.shared_noise.colluding_sites)
     patients = sum(samples)
 
     rounds = _FEWEST_PRIVATE_ROUNDS
-    if private.target_epsilon:
-        mu = gaussian_mu(private.target_epsilon, private.delta)
-    else:
-        mu = math.sqrt(draft.get("rounds.count") or rounds) / (private.noise_multiplier or 1)
-    distance = _PRIVATE_DISTANCE * patients * mu / math.sqrt(noisy_sites)
+    distance = _PRIVATE_DISTANCE * signal_to_noise(draft, samples, rounds)
     if private.target_epsilon:  # with a fixed noise, more rounds would raise ε
         rounds = min(max(rounds, 20 * round(distance / _PRIVATE_CLIP / _LARGEST_RATE / 20)), _MOST_PRIVATE_ROUNDS)
     rounds = draft.choose("rounds.count", rounds, "each is one noisy step on all patients; more would add little")

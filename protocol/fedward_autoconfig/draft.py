@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
@@ -12,7 +13,7 @@ from fedward_autoconfig.fields import check_field, keys_of, read_field
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
-from fedward_protocol.plan.model import SLICE_NETWORKS
+from fedward_protocol.plan.model import DINOV2_PROBE, SLICE_NETWORKS
 
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
@@ -100,6 +101,10 @@ class Draft:
         return self.get("model.network.name") in SLICE_NETWORKS
 
     @property
+    def has_probe(self) -> bool:
+        return bool(self.get("model.network.name") == DINOV2_PROBE)
+
+    @property
     def only_evaluates(self) -> bool:
         return bool(self.get("rounds.count") == 0)
 
@@ -108,6 +113,16 @@ class Draft:
         """The share of a site's patients that validate or test."""
         validation: float = self.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
         return validation + (self.get("data.testFraction") or 0)
+
+    @contextmanager
+    def at_effort(self, effort: Effort) -> Iterator[None]:
+        """Apply some rules as if the job had another effort."""
+        own = self.effort
+        self.effort = effort
+        try:
+            yield
+        finally:
+            self.effort = own
 
     def training_samples(self, sites: Iterable[Statistics]) -> list[int]:
         """Estimate each site's training cases, or with differential privacy its training patients."""

@@ -65,7 +65,7 @@ def _least_mu(draft: Draft, task: BuiltInTask, patients: int) -> float:
     multiplier = training.differential_privacy.noise_multiplier
     assert multiplier is not None
     rounds: int = max(1, draft.get("rounds.count"))
-    if task.shares_noise:
+    if task.shares_noise or draft.has_probe:
         return math.sqrt(rounds) / multiplier
     steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
     return min(1.0, training.batch_size / patients) * math.sqrt(steps * rounds) / multiplier

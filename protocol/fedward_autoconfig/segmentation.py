@@ -13,15 +13,17 @@ from fedward_autoconfig.growth import add_new_labels, growth_cautions, keep_comm
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.postprocessing import choose_postprocessing
 from fedward_autoconfig.prediction_checks import choose_prediction_checks
+from fedward_autoconfig.private_segmentation import configure_probe, uses_probe
 from fedward_autoconfig.regions import choose_regions, declares_labels
 from fedward_autoconfig.resolution import ceiling_warning, state_ceilings
 from fedward_autoconfig.schedule import choose_schedule
 from fedward_autoconfig.settings import Settings
 from fedward_autoconfig.slices import choose_fitted_windows, choose_mirrored_prediction, choose_slices, uses_slices
+from fedward_protocol import probe
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan, metric_name, needed_metrics
 from fedward_protocol.plan.deep_supervision import HEADS, TIED_HEAD, overlooked_heads
-from fedward_protocol.plan.model import DINOV2
+from fedward_protocol.plan.model import DINOV2, DINOV2_PROBE
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
 from fedward_protocol.scores.region_metrics import MEASURES, metric_names
@@ -32,6 +34,9 @@ def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
     channels = choose_channels(draft, pool)
     outputs = choose_regions(draft, pool)
     follow_picture_size(draft, pool)
+    if uses_probe(draft, pool):
+        configure_probe(draft, pool, channels, outputs, memory_gib)
+        return
     if uses_slices(draft, pool):
         geometry = choose_slices(draft, pool, outputs, memory_gib)
     else:
@@ -51,11 +56,15 @@ def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
     network = job.model.network
     if network and network.name == DINOV2:
         yield "model.network.name", f"{DINOV2} classifies; name the column to predict in data.targets"
-    elif network and network.pretrained == DINOV2_SMALL.name:
-        yield "model.network.pretrained", f"{DINOV2_SMALL.name} fits only {DINOV2}, and not {network.name}"
+    elif network and network.pretrained == DINOV2_SMALL.name and not job.model.is_probe:
+        yield (
+            "model.network.pretrained",
+            f"{DINOV2_SMALL.name} fits only {DINOV2} and {DINOV2_PROBE}, not {network.name}",
+        )
     if job.rounds and overlooked_heads(job.model, job.model.local):
         remedy = f"add {HEADS}.* and *.{TIED_HEAD}.*"
         yield "model.local", f"keeps the output layer, but those of deep supervision would leave the site; {remedy}"
+    yield from probe.conflicts(job.model, job.training)
     yield from _dropped_metric(job)
 
 

@@ -14,7 +14,7 @@ from fedward_autoconfig.resolution import Grid, ceilings, trained_labels
 from fedward_autoconfig.topology import Size
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan.base import LONGEST_SIDE
-from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
+from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
 
 _THICK_SLICES = 2
 """Ratio of spacings from which neighbouring slices differ so much that a short training gains little from them."""
@@ -49,7 +49,7 @@ _SHRINKING = 1.2
 _BATCH_SIZE = 8
 _PRIVATE_BATCH_SIZE = 16
 _FEATURES_PER_PIXEL = 210
-_WORK_PER_PIXEL = {RESNET_UNET: 12_600, MOBILENET_UNET: 4_400}
+_WORK_PER_PIXEL = {RESNET_UNET: 12_600, MOBILENET_UNET: 4_400, DINOV2_PROBE: 0}
 _WORK_PER_OUTPUT = 150
 """Both are in the unit of `Topology.work`, and follow the CPU time of a step rather than its arithmetic."""
 
@@ -71,6 +71,11 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
         return False
     if not draft.is_quick and (draft.has_noise or not draft.has_pretrained):
         return False
+    return suits_slices(draft, pool)
+
+
+def suits_slices(draft: Draft, pool: Pool) -> bool:
+    """Return whether the scans are better segmented slice by slice than by a 3D network."""
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
     if not _keeps_slices(draft, pool, across):

@@ -12,12 +12,16 @@ import pytest
 import torch
 from scipy import optimize, stats
 from tests.unit.imaging.classification.factories import classifier_plan
+from tests.unit.imaging.segmentation.factories import probe_plan
 from tests.unit.node.gateway.test_masking import SAMPLES, SITES, Round
 from tests.unit.node.gateway.test_shared_noise import SHARED, SIZE
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_imaging.classification import head
 from fedward_imaging.classification.private_fit import PrivateFit
+from fedward_imaging.segmentation.dinov2_probe import FILTERS, TOKEN_VALUES, DINOv2Probe, Features
+from fedward_imaging.segmentation.probe_fit import ProbeFit
+from fedward_imaging.segmentation.probe_windows import Window
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol.plan import DifferentialPrivacy, Optimizer, SharedNoise, Training
@@ -75,6 +79,33 @@ def test_the_private_head_keeps_its_epsilon(fault):
         tensors = head.first_head(COORDINATES, 1)
         fit.take_round(tensors, number, plan)
         total += tensors[head.MEAN] / math.sqrt(COORDINATES) + tensors[head.WEIGHT][0] / plan.training.optimizer.lr
+
+    check_audit(total, claimed, fault)
+
+
+def canary_window(coordinate):
+    """Return a picture of one pixel, all of it a lesion, whose tokens are far longer than real ones."""
+    tokens = torch.zeros(TOKEN_VALUES, 1, 1)
+    tokens[coordinate] = 100
+    features = Features(tokens, torch.zeros(FILTERS, 1, 1))
+    return Window(lambda: (features, torch.ones(1, 1, 1, dtype=torch.uint8)), weight=7)
+
+
+@FAULTS
+def test_the_probe_keeps_its_epsilon(fault):
+    plan = probe_plan(2, ["lesion"], differentialPrivacy={"targetEpsilon": 8})
+    windows = [canary_window(number) for number in range(CANARIES)]
+    patients = [[each] for each in windows] * IMAGES if fault == BY_IMAGE else [[each] * IMAGES for each in windows]
+    noise = PrivateSums(plan)
+    claimed = noise.privacy_loss(plan.rounds.count)["epsilon"]
+    if fault == HALF_THE_NOISE:
+        noise.noise_multiplier /= 2
+
+    total = np.zeros(TOKEN_VALUES)
+    for _ in range(plan.rounds.count):
+        network = DINOv2Probe(3, 1, 1)
+        ProbeFit(network, patients, plan, noise).take_step(1.0)
+        total += network.head.weight.detach().flatten()[:TOKEN_VALUES].numpy()
 
     check_audit(total, claimed, fault)
 

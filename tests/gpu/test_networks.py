@@ -11,6 +11,7 @@ from tests.unit.imaging.classification.test_networks import a_task, fine_tuning_
 from tests.unit.imaging.devices.test_overflows import Site, classification, segmentation
 from tests.unit.imaging.devices.test_second_device import EVERY_CHANGE
 from tests.unit.imaging.segmentation.test_fitted_windows import body_in_air, slice_plan
+from tests.unit.imaging.segmentation.test_probe import train as train_probe
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import a_plan
 
@@ -53,7 +54,15 @@ def train(plan, data, folder, rounds=1):
 def test_no_network_is_left_out():
     from fedward_imaging.segmentation.networks import NETWORKS
 
-    assert SMALL.keys() == set(NETWORKS)
+    assert {*SMALL, "DINOv2Probe"} == set(NETWORKS)
+
+
+def test_probe(device, has_computed, tmp_path):
+    _, found, _ = train_probe(tmp_path, None)
+
+    total, count = found[-1]["metrics"]["dice"]
+    assert total / count > 0.7
+    assert has_computed()
 
 
 @pytest.mark.parametrize("name", SMALL)

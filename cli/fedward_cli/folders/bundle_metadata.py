@@ -82,6 +82,8 @@ def _required_packages(plan: Plan, network: Network) -> list[str]:
         packages.append("scikit-image")
     if network.name in _TRANSFORMERS:
         packages.append("einops")
+    if plan.model.is_probe:
+        packages.append("timm")
     return packages
 
 

@@ -16,6 +16,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.stripping import carries_covariance, strip_weights
 from fedward_imaging.classification.head import SOLVER
 from fedward_imaging.doubts.encoder_file import copy_encoder
+from fedward_imaging.segmentation.probe_weights import BACKBONE
 from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.classifier import architecture_of
@@ -32,6 +33,8 @@ def write_monai_bundle(folder: Folder, plan: Plan) -> None:
     write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
     _add_weights(folder.model, _cleared_weights(folder))
     _add_scan_encoder(folder, plan)
+    if plan.model.is_probe:
+        _add_backbone(folder)
 
 
 def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str, float]) -> None:
@@ -56,6 +59,18 @@ def write_files(folder: Path, files: Mapping[str, str]) -> None:
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text, encoding="utf-8")
+
+
+def _add_backbone(folder: Folder) -> None:
+    """Add the frozen part of a probe, or else a note on where to get it."""
+    copy = (folder.bundle / WEIGHTS).with_name(BACKBONE)
+    note = copy.with_suffix(".missing.txt")
+    try:
+        shutil.copyfile(find_weights(DINOV2_SMALL), copy)
+        note.unlink(missing_ok=True)
+    except RefusedError:  # `fedward predict` then looks for it, and reports how to get it
+        source = f"model.safetensors of {DINOV2_SMALL.name} (revision {DINOV2_SMALL.revision})"
+        note.write_text(f"To use this bundle with MONAI, save {source} here as {BACKBONE}.\n", encoding="utf-8")
 
 
 def _add_scan_encoder(folder: Folder, plan: Plan) -> None:

@@ -11,11 +11,12 @@ from typing import Any
 from fedward_cli.folders.bundle_metadata import licence, metadata, notice
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
+from fedward_imaging.segmentation.probe_weights import BACKBONE
 from fedward_imaging.segmentation.specification import is_softmax, network_arguments, slice_plane
 from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
-from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
+from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
@@ -23,7 +24,8 @@ _BESIDE_THE_NETWORK = json.dumps([LARGEST_COMPONENT_VOTES, *PROFILES])
 """The tensors of a model that belong to no layer, as a list in Python's syntax."""
 _SEGMENTATION = "fedward_imaging.segmentation"
 _PROTOCOL = "fedward_protocol"
-_MODULES = {MOBILENET_UNET: "mobilenet_unet", RESNET_UNET: "resnet_unet"}
+_TRAINING = "fedward_imaging.training"
+_MODULES = {DINOV2_PROBE: "dinov2_probe", MOBILENET_UNET: "mobilenet_unet", RESNET_UNET: "resnet_unet"}
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
     "{'filename_or_obj': x.meta['filename_or_obj']})"
@@ -112,12 +114,16 @@ def _sources(plan: Plan, network: Network) -> dict[str, str]:
     modules = []
     if network.name in _MODULES:
         modules += [(_SEGMENTATION, _MODULES[network.name]), (_SEGMENTATION, "slice_network")]
+    if plan.model.is_probe:
+        modules += [(_TRAINING, "dinov2"), (_PROTOCOL, "dinov2_sizes")]
     if plan.training.fit_windows:
         modules += [(_SEGMENTATION, "fitted_windows"), (_PROTOCOL, "window_sizes")]
     sources = {}
     for package, name in modules:
         text = (resources.files(package) / f"{name}.py").read_text(encoding="utf-8")
-        sources[f"{name}.py"] = text.replace(f"{_SEGMENTATION}.", "").replace(f"{_PROTOCOL}.", "")
+        for prefix in (_SEGMENTATION, _TRAINING, _PROTOCOL):
+            text = text.replace(f"{prefix}.", "")
+        sources[f"{name}.py"] = text
     return sources
 
 
@@ -133,14 +139,13 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
     crop, *scaling = ({"_target_": name, **options} for name, options in preprocessing(plan))
     is_2d = len(plan.training.patch) == 2
     cropping = [crop] if is_2d else [_TO_RAS, crop]
-    module = _MODULES.get(network.name, "monai.networks.nets")
     return {
         "bundle_root": ".",
         "output_dir": "$@bundle_root + '/eval'",
         "cases": [],
         "device": "$torch.device('cuda' if torch.cuda.is_available() else 'cpu')",
         "imports": ["$import torch", "$from safetensors.torch import load_file"],
-        "network_def": {"_target_": f"{module}.{network.name}", **network_arguments(plan)},
+        "network_def": _constructor(plan, network) | network_arguments(plan),
         "network": "$@network_def.to(@device)",
         **_trained(plan),
         "weights": "$@network.load_state_dict(@network.state_dict() | @trained)",
@@ -174,6 +179,13 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
         },
         "run": ["$@weights", "$@evaluator.run()"],
     }
+
+
+def _constructor(plan: Plan, network: Network) -> dict[str, Any]:
+    module = _MODULES.get(network.name, "monai.networks.nets")
+    if plan.model.is_probe:
+        return {"_target_": f"{module}.with_encoder", "weights": f"$@bundle_root + '/models/{BACKBONE}'"}
+    return {"_target_": f"{module}.{network.name}"}
 
 
 def _inferer(plan: Plan) -> dict[str, Any]:

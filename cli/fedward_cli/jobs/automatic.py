@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
@@ -27,11 +27,12 @@ from fedward_imaging.training.pretrained import UnreachableError, find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
-from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
+from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 
+_Choices = TypeVar("_Choices")
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """These may change between the attempts of a run."""
 _DEFAULT_MEMORY_MIB = 8192
@@ -41,6 +42,7 @@ _NO_PROFILES = Obstacle(
 _NO_MOBILENET_WEIGHTS = Obstacle(
     Capability.MOBILENET, "its pretrained weights are not available", "name a folder with them in FEDWARD_PRETRAINED"
 )
+_NO_PROBE_WEIGHTS = replace(_NO_MOBILENET_WEIGHTS, capability=Capability.PROBE)
 
 
 def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
@@ -94,18 +96,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     try:
         is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)
         complete = partial(complete, has_gpu=is_full)
-        explicit, choices = complete()
-        if out and (missing := _missing_weights(job.job, explicit, say)):
-            is_mobilenet = _is_mobilenet(explicit)
-            if is_mobilenet:  # the ResNet's weights may still be there
-                explicit, choices = complete(obstacles=[*obstacles, _NO_MOBILENET_WEIGHTS])
-            may_download = not isinstance(missing, UnreachableError)
-            cause = missing.detail
-            if not is_mobilenet or _missing_weights(job.job, explicit, say, may_download=may_download):
-                say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {cause}")
-                explicit, choices = complete(has_pretrained=False)
-            else:
-                say(f"warning: training uses a {RESNET_UNET}, which takes over twice as long, because {cause}")
+        explicit, choices = _with_available_weights(job.job, complete, obstacles, say) if out else complete()
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
@@ -137,6 +128,33 @@ def _configured_program(job: JobFile, given: dict[str, Any], found: SiteData) ->
         raise InputError(f"{job.path}: {error}") from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in chosen.choices)
     return _completed(job, Configuration(given=given, spec=chosen.spec, choices=recorded), found)
+
+
+def _with_available_weights(
+    given: FederatedJob,
+    complete: Callable[..., tuple[FederatedJob, _Choices]],
+    obstacles: Sequence[Obstacle],
+    say: Callable[[str], None],
+) -> tuple[FederatedJob, _Choices]:
+    """Complete a job with the best network whose pretrained weights this machine has or can download."""
+    explicit, choices = complete()
+    missing = _missing_weights(given, explicit, say)
+    may_download = not isinstance(missing, UnreachableError)
+    if missing and _has_network(explicit, DINOV2_PROBE):
+        say(f"warning: training uses no {DINOV2_PROBE}, which loses least to the noise, because {missing.detail}")
+        explicit, choices = complete(obstacles=[*obstacles, _NO_PROBE_WEIGHTS])
+        missing = _missing_weights(given, explicit, say, may_download=may_download)
+    if missing:
+        is_mobilenet = _has_network(explicit, MOBILENET_UNET)
+        if is_mobilenet:  # the ResNet's weights may still be there
+            explicit, choices = complete(obstacles=[*obstacles, _NO_MOBILENET_WEIGHTS])
+        cause = missing.detail
+        if not is_mobilenet or _missing_weights(given, explicit, say, may_download=may_download):
+            say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {cause}")
+            explicit, choices = complete(has_pretrained=False)
+        else:
+            say(f"warning: training uses a {RESNET_UNET}, which takes over twice as long, because {cause}")
+    return explicit, choices
 
 
 def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) -> bool:
@@ -184,8 +202,8 @@ def _with_network(job: FederatedJob, name: str) -> FederatedJob:
     return job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
 
 
-def _is_mobilenet(job: FederatedJob) -> bool:
-    return job.spec.model.network is not None and job.spec.model.network.name == MOBILENET_UNET
+def _has_network(job: FederatedJob, name: str) -> bool:
+    return job.spec.model.network is not None and job.spec.model.network.name == name
 
 
 def _missing_weights(

@@ -44,7 +44,7 @@ def _notice(plan: Plan, cases: Sequence[int], cards: int) -> str | None:
 
 
 def _steps_in_a_round(plan: Plan, cases: int) -> int:
-    if plan.model.network and plan.model.network.args.get("trained_blocks") == 0:
+    if plan.model.is_probe or (plan.model.network and plan.model.network.args.get("trained_blocks") == 0):
         return 0  # a linear head takes no step through its backbone
     training = plan.training
     return training.local_steps or (training.local_epochs or 1) * math.ceil(cases / training.batch_size)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from fedward_autoconfig.footprint import segmentation_footprint
 from fedward_cli.records import Segmentation
 from fedward_cli.tasks.row import TaskCommands, Thresholds
+from fedward_protocol import probe
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.brats import is_brats, spelt_out
 
@@ -17,7 +18,8 @@ if TYPE_CHECKING:
 
 
 def _settings(plan: Plan) -> str:
-    return f"patch {' × '.join(map(str, plan.training.patch))}, batch {plan.training.batch_size}"
+    step = "a linear head, one step in a round" if plan.model.is_probe else f"batch {plan.training.batch_size}"
+    return f"patch {' × '.join(map(str, plan.training.patch))}, {step}"
 
 
 def _outlines(plan: Plan, listed: Callable[[list[str]], str]) -> str:
@@ -61,5 +63,6 @@ COMMANDS = TaskCommands(
     prediction_folder="labels",
     footprint=segmentation_footprint,
     note_data=_note_label_values,
+    unused_fields=lambda plan: probe.unused_fields(plan.model),
     has_examples=True,
 )

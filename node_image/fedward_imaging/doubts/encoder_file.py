@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from fedward.weights import read_weights
-from fedward_imaging.training.pretrained import find_weights
+from fedward_imaging.training.pretrained import find_copy, find_weights
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tensors import write_tensors
 
@@ -30,5 +30,4 @@ def find_encoder(model: Path | None = None) -> Path:
     Raises:
         RefusedError: none of them is available.
     """
-    copies = (model.with_name(_COPY), model.parent / "bundle/models" / _COPY) if model else ()
-    return next(filter(Path.is_file, copies), None) or find_weights(MOBILENET_V3)
+    return find_copy(MOBILENET_V3, _COPY, model)

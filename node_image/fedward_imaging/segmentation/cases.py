@@ -27,7 +27,7 @@ from fedward_imaging.datasets.voxels.contacts import without_contacts
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax
-from fedward_imaging.training.cache import Arrays
+from fedward_imaging.training.cache import Arrays, Cache
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -49,7 +49,12 @@ in a data set whose masks have undrawn slices.
 
 
 def load_cases(
-    folders: Sequence[Path], plan: Plan, threads: int, cache_folder: Path | None = None, *, is_external: bool = False
+    folders: Sequence[Path],
+    plan: Plan,
+    threads: int,
+    cache_folder: Path | Cache | None = None,
+    *,
+    is_external: bool = False,
 ) -> Split[Item]:
     """Check and prepare the cases of all folders; each folder is divided by itself.
 
@@ -99,6 +104,11 @@ def original_parts(case: dict[str, Any]) -> NDArray[Any]:
     """Return a prepared case's parts (X, Y, Z) on the scan's own grid."""
     values = np.frombuffer(zlib.decompress(case["truth"]), case["label"].numpy().dtype)
     return values.reshape(case["origin"].shape)
+
+
+def cases_of(item: Item) -> Sequence[Item]:
+    """Return the cases of a training item, which is a patient if the job has differential privacy."""
+    return item.cases if isinstance(item, _Patient) else [item]
 
 
 def loading_bytes(cases: Sequence[Item]) -> int:

@@ -170,6 +170,11 @@ def slices_of(image: torch.Tensor, plan: Plan) -> torch.Tensor:
     return image.movedim(-1 if axis is None else 1 + axis, 0)
 
 
+def window_boxes(image: torch.Tensor, plan: Plan) -> Iterable[Box]:
+    """Return the windows in which a prepared image is segmented. They may reach beyond its edges."""
+    return _boxes(_windows_of(image, plan))
+
+
 def _windows_of(image: torch.Tensor, plan: Plan) -> Windows:
     if plan.training.fit_windows:
         return fit_windows(image, volume_patch(plan), slice_plane(plan))

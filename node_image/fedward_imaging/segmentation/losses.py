@@ -62,6 +62,16 @@ def supervised_loss(stages: Sequence[torch.Tensor], regions: torch.Tensor, train
     return torch.stack([weight * loss for weight, loss in zip(weights, losses, strict=True)]).sum() / sum(weights)
 
 
+def sampled_loss(samples: Sequence[tuple[torch.Tensor, torch.Tensor, float]], training: Training) -> torch.Tensor:
+    """Estimate the loss of whole scans from some windows: logits, regions, and how many windows each stands for."""
+    rows = [
+        [weight * each for each in (*_add_up(logits, regions, training), _known_voxels(regions))]
+        for logits, regions, weight in samples
+    ]
+    *sums, known_voxels = (torch.stack(column).sum(dim=0) for column in zip(*rows, strict=True))
+    return _loss_of(_Sums(*sums), known_voxels)
+
+
 def _thinned(regions: torch.Tensor, shape: Sequence[int]) -> torch.Tensor:
     """Return the voxel in the middle of each block that a coarser stage has one logit for."""
     steps = [fine // coarse for fine, coarse in zip(regions.shape[2:], shape, strict=True)]
@@ -69,9 +79,7 @@ def _thinned(regions: torch.Tensor, shape: Sequence[int]) -> torch.Tensor:
 
 
 def _batch_loss(logits: torch.Tensor, regions: torch.Tensor, training: Training, block_logits: int) -> torch.Tensor:
-    add_up = partial(
-        _exclusive if training.activation == "softmax" else _overlapping, is_focal=training.loss == "DiceFocal"
-    )
+    add_up = partial(_add_up, training=training)
     width = logits.shape[2]
     planes = max(1, block_logits * width // logits.numel())
     if planes >= width:
@@ -80,8 +88,20 @@ def _batch_loss(logits: torch.Tensor, regions: torch.Tensor, training: Training,
         blocks = zip(torch.split(logits, planes, dim=2), torch.split(regions, planes, dim=2), strict=True)
         parts = [checkpoint(add_up, *block, use_reentrant=False, preserve_rng_state=False) for block in blocks]
         sums = _Sums(*(torch.stack(each).sum(dim=0) for each in zip(*parts, strict=True)))
+    return _loss_of(sums, _known_voxels(regions))
+
+
+def _add_up(logits: torch.Tensor, regions: torch.Tensor, training: Training) -> _Sums:
+    add_up = _exclusive if training.activation == "softmax" else _overlapping
+    return add_up(logits, regions, is_focal=training.loss == "DiceFocal")
+
+
+def _known_voxels(regions: torch.Tensor) -> torch.Tensor:
+    return torch.count_nonzero(regions.amin(dim=1) != UNKNOWN)
+
+
+def _loss_of(sums: _Sums, known_voxels: torch.Tensor) -> torch.Tensor:
     dice = (2 * sums.overlap + _SMOOTHING) / (sums.size + _SMOOTHING)
-    known_voxels = torch.count_nonzero(regions.amin(dim=1) != UNKNOWN)
     return (1 - dice).mean() + sums.error / known_voxels.clamp(min=1)
 
 

@@ -14,7 +14,9 @@ from fedward.initial import OUTPUT_TENSORS
 from fedward.weights import read_weights
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.doubts.buffers import add_profiles
+from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe
 from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
+from fedward_imaging.segmentation.probe_weights import find_backbone
 from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names, slice_axis
@@ -22,7 +24,7 @@ from fedward_imaging.segmentation.transforms import mirrored_axes
 from fedward_imaging.training.layers import check_layers, freeze, repair_variances
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
+from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, read_tensors
@@ -31,6 +33,7 @@ from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, read_tensors
 NETWORKS = (
     "AttentionUnet",
     "BasicUNet",
+    DINOV2_PROBE,
     "DynUNet",
     "HighResNet",
     MOBILENET_UNET,
@@ -42,7 +45,7 @@ NETWORKS = (
     "UNETR",
     "VNet",
 )
-_OWN_NETWORKS = {MOBILENET_UNET: MobileNetUNet, RESNET_UNET: ResNetUNet}
+_OWN_NETWORKS = {DINOV2_PROBE: DINOv2Probe, MOBILENET_UNET: MobileNetUNet, RESNET_UNET: ResNetUNet}
 _FIRST_LOGIT = -3.0
 """Each region's first logit. Steps that only learn that most voxels are background disturb a pretrained encoder."""
 
@@ -91,9 +94,22 @@ def initialise(network: torch.nn.Module, plan: Plan) -> None:
     assert network.head.bias is not None
     torch.nn.init.constant_(network.head.bias[-len(region_names(plan.data)) :], _FIRST_LOGIT)
     name = plan.model.network and plan.model.network.pretrained
-    if name and plan.model.initial is None:
-        weights = read_weights(find_weights(PRETRAINED[name]))
-        network.load_encoder({name: torch.from_numpy(values) for name, values in weights.items()})
+    if name and plan.model.initial is None and not plan.model.is_probe:
+        _load_encoder(network, find_weights(PRETRAINED[name]))
+
+
+def add_backbone(network: torch.nn.Module, model: Path | None = None) -> None:
+    """Give a probe its frozen backbone, which is not among a job's weights. Other networks need none.
+
+    Raises:
+        RefusedError: NETWORK_INVALID if the backbone is neither beside the model's file nor on this machine.
+    """
+    if isinstance(network, DINOv2Probe):
+        _load_encoder(network, find_backbone(model))
+
+
+def _load_encoder(network: SliceNetwork, file: Path) -> None:
+    network.load_encoder({name: torch.from_numpy(values) for name, values in read_weights(file).items()})
 
 
 def _output_tensors(network: torch.nn.Module, plan: Plan) -> dict[str, bool]:
@@ -120,6 +136,7 @@ def load_network(plan: Plan, model: Path) -> torch.nn.Module:
             raise RefusedError(Reason.NETWORK_INVALID, detail)
     network.load_state_dict(weights, strict=False)  # without integer buffers, such as counters
     repair_variances(network)
+    add_backbone(network, model)
     return network.eval()
 
 

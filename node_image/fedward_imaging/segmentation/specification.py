@@ -6,6 +6,7 @@ from typing import Any
 
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.regions import region_names
+from fedward_protocol import probe
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.model import SLICE_NETWORKS
 from fedward_protocol.reasons import Reason, RefusedError
@@ -32,7 +33,7 @@ def slice_axis(plan: Plan) -> int | None:
 
 
 def has_slice_network(plan: Plan) -> bool:
-    """Return whether the network is a 2D U-Net on an encoder that can be pretrained."""
+    """Return whether the network is a 2D one on an encoder that can be pretrained."""
     return (plan.model.network or Network()).name in SLICE_NETWORKS
 
 
@@ -83,6 +84,8 @@ def check_settings(plan: Plan) -> None:
     single = training.largest_component or ()
     network = plan.model.network or Network()
     _check_grid(plan)
+    for field, text in probe.conflicts(plan.model, training):
+        raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
     if training.normalization and len(training.normalization) != channels:
         detail = f"training.normalization needs one entry for each of the {channels} data.modalities"
     elif any(axis >= axes for axis in training.mirror or ()):

@@ -81,7 +81,7 @@ class PreparedCases(Generic[T]):
 
     Args:
         plan: the job.
-        cache_folder: as for `Cache`.
+        cache_folder: as for `Cache`, or a cache whose room is shared with other arrays.
         footprint: estimates what a case takes.
         prepare: makes the arrays of a case.
         wrap: makes what is kept of a case, from its reader and its arrays. It must not hold on to the arrays.
@@ -90,14 +90,14 @@ class PreparedCases(Generic[T]):
     def __init__(
         self,
         plan: Plan,
-        cache_folder: Path | None,
+        cache_folder: Path | Cache | None,
         footprint: Callable[[ScanSize, Plan], Footprint],
         prepare: Callable[[Folder, Scan], Arrays],
         wrap: Callable[[CaseReader, Arrays], T],
     ) -> None:
         self._plan = plan
         self._channels = wanted_channels(plan.data)
-        self._cache = Cache(cache_folder)
+        self._cache = cache_folder if isinstance(cache_folder, Cache) else Cache(cache_folder)
         self._footprint = footprint
         self._prepare = prepare
         self._wrap = wrap

@@ -47,6 +47,12 @@ def find_weights(weights: PretrainedWeights, *, may_download: bool = True) -> Pa
     return path
 
 
+def find_copy(weights: PretrainedWeights, name: str, model: Path | None) -> Path:
+    """Return the file of this name beside a model's weights or in the bundle beside them, or else `find_weights`."""
+    copies = (model.with_name(name), model.parent / "bundle/models" / name) if model else ()
+    return next(filter(Path.is_file, copies), None) or find_weights(weights)
+
+
 def _download(weights: PretrainedWeights, *, only_cached: bool) -> Path:
     """Return the file in the Hugging Face cache. With a pinned revision, a cached file takes no request."""
     failure = f"the pretrained weights {weights.name} cannot be downloaded"

@@ -11,7 +11,7 @@ from pydantic import (
 )
 
 from fedward_protocol.plan.base import Frozen, is_unset
-from fedward_protocol.pretrained import MOBILENET_V3, RESNET_18
+from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3, RESNET_18
 from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_in_task
 
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
@@ -19,7 +19,8 @@ INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$
 
 RESNET_UNET = "ResNetUNet"
 MOBILENET_UNET = "MobileNetUNet"
-SLICE_NETWORKS = {RESNET_UNET: RESNET_18, MOBILENET_UNET: MOBILENET_V3}
+DINOV2_PROBE = "DINOv2Probe"
+SLICE_NETWORKS = {RESNET_UNET: RESNET_18, MOBILENET_UNET: MOBILENET_V3, DINOV2_PROBE: DINOV2_SMALL}
 """The networks for segmentation that are not classes of MONAI's, each with the weights that fit its encoder."""
 DINOV2 = "DINOv2"
 """The network for classification."""
@@ -36,7 +37,8 @@ class Network(Frozen):
         str,
         Field(
             max_length=64,
-            description=f"Class of monai.networks.nets, {MOBILENET_UNET}, {RESNET_UNET}, or {DINOV2} to classify",
+            description=f"Class of monai.networks.nets, {MOBILENET_UNET}, {RESNET_UNET}, {DINOV2_PROBE}, "
+            f"or {DINOV2} to classify",
         ),
     ] = "SegResNet"
     args: Annotated[
@@ -48,7 +50,7 @@ class Network(Frozen):
     ) = Field(
         None,
         exclude_if=is_unset,
-        description=f"Public weights that a {RESNET_UNET}, a {MOBILENET_UNET} or a {DINOV2} starts from",
+        description=f"Public weights that a {RESNET_UNET}, {MOBILENET_UNET}, {DINOV2_PROBE} or {DINOV2} starts from",
     )
 
     def slice_axis(self, dimensions: int) -> int | None:
@@ -143,6 +145,17 @@ class Model(Frozen):
     def is_built_in(self) -> bool:
         """Whether a built-in task trains it."""
         return self.built_in_task is not None
+
+    @property
+    def is_probe(self) -> bool:
+        """Whether a built-in task trains only a linear head for each pixel, on frozen features."""
+        return self.is_built_in and self.network is not None and self.network.name == DINOV2_PROBE
+
+    @property
+    def sums_all_patients(self) -> bool:
+        """Whether a private update is linear in one noisy sum over all patients, so that sites can share the noise."""
+        task = self.built_in_task
+        return task is not None and (task.shares_noise or self.is_probe)
 
     def runs_foreign_code(self, image: str | None) -> bool:
         """Return whether the researcher's code reads the data, so that an ε for each patient is only its claim.

@@ -66,7 +66,7 @@ class DifferentialPrivacy(Frozen):
     shared_noise: SharedNoise | None = Field(
         None,
         exclude_if=is_unset,
-        description="Each site adds only a part of the noise; for classification with aggregation.secure",
+        description="Each site adds only a part of the noise; for a linear head on DINOv2, with aggregation.secure",
     )
 
     @model_validator(mode="after")

@@ -81,7 +81,7 @@ def training_loss(plan: Plan, patients: int | None = None, repeats: float = 1.0)
     private, task = plan.training.differential_privacy, plan.model.built_in_task
     if private is None or not plan.rounds.count:
         return None
-    if task is not None and task.shares_noise:
+    if plan.model.sums_all_patients:
         mu = job_mu(plan)
         return gaussian_loss(mu, private.delta, mu_of_change=2 * mu, repeats=repeats)
     if task is None or not patients or find_spec("dp_accounting") is None:

@@ -11,6 +11,7 @@ import math
 from collections.abc import Iterator
 
 from fedward_protocol.plan import Plan, SharedNoise
+from fedward_protocol.plan.model import DINOV2_PROBE
 from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
 
 
@@ -31,9 +32,12 @@ def conflicts(plan: Plan) -> Iterator[str]:
     shared = settings_of(plan)
     if shared is None:
         return
-    task, training = plan.model.built_in_task, plan.training
-    if task is None or not task.shares_noise:
-        yield "shared noise covers only the built-in classification task, which sends one noisy sum a round; remove it"
+    training = plan.training
+    if not plan.model.sums_all_patients:
+        yield (
+            f"shared noise covers only the built-in classification task and the network {DINOV2_PROBE}, which send one "
+            "noisy sum a round; remove it, or set model.network.name"
+        )
         return
     if not plan.aggregation.is_secure:
         yield "shared noise needs secure aggregation; set aggregation.secure"
@@ -67,10 +71,10 @@ def job_mu(plan: Plan) -> float:
 
 def job_epsilon(plan: Plan) -> float | None:
     """Return a patient's ε in the whole job; None if it depends on the site's patients, or the job is not private."""
-    private, task = plan.training.differential_privacy, plan.model.built_in_task
+    private = plan.training.differential_privacy
     if private is None:
         return None
-    if private.target_epsilon is None and task is not None and task.shares_noise:
+    if private.target_epsilon is None and plan.model.sums_all_patients:
         return gaussian_epsilon(job_mu(plan), private.delta)
     return private.target_epsilon
 

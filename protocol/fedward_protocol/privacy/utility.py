@@ -34,10 +34,10 @@ def noise_to_signal(plan: Plan, parameters: int, patients: Sequence[int]) -> flo
 
 def _mu(plan: Plan, patients: int) -> float:
     """Return about a patient's part in the sum over all steps of a site, over the deviation of its noise."""
-    training, task = plan.training, plan.model.built_in_task
+    training = plan.training
     assert training.differential_privacy is not None
     multiplier = training.differential_privacy.noise_multiplier
-    if multiplier is None or (task is not None and task.shares_noise):
+    if multiplier is None or plan.model.sums_all_patients:
         return job_mu(plan)
     sampling = Sampling.of(plan, patients)
     return sampling.rate * math.sqrt(sampling.steps) / multiplier
@@ -64,6 +64,8 @@ def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) 
     patients = [training_patients(plan, count) for count in site_patients]
     if not can_be_estimated(plan) or not patients:
         return None
+    if plan.model.is_probe:  # neither its biases nor the background's weights train
+        parameters = (parameters // len(plan.output_names) - 1) * len(plan.data.region_names)
     ratio = noise_to_signal(plan, parameters, patients)
     if ratio <= MOST_NOISE:
         return None

@@ -113,7 +113,7 @@ def test_each_package_has_a_version_also_where_it_is_not_installed(plan):
     assert {f"{name}>={lowest_version(name)}" for name in ("monai", "torch", "numpy", *packages)} <= declared
 
 
-@pytest.mark.parametrize("name", SLICE_NETWORKS)
+@pytest.mark.parametrize("name", ["ResNetUNet", "MobileNetUNet"])
 def test_a_model_from_imagenet_weights_names_their_caveat(plan, name):
     def files(**pretrained):
         return bundle_files(plan.model_copy(update={"model": Model(network=Network(name=name, **pretrained))}))

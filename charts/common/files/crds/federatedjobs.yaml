@@ -101,8 +101,8 @@ spec:
                     properties:
                       name:
                         type: string
-                        description: 'Class of monai.networks.nets, MobileNetUNet, ResNetUNet, or DINOv2 to classify. Default:
-                          "SegResNet"'
+                        description: 'Class of monai.networks.nets, MobileNetUNet, ResNetUNet, DINOv2Probe, or DINOv2 to classify.
+                          Default: "SegResNet"'
                         maxLength: 64
                       args:
                         type: object
@@ -112,7 +112,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                       pretrained:
                         type: string
-                        description: Public weights that a ResNetUNet, a MobileNetUNet or a DINOv2 starts from
+                        description: Public weights that a ResNetUNet, MobileNetUNet, DINOv2Probe or DINOv2 starts from
                         enum:
                         - timm/resnet18.a1_in1k
                         - timm/mobilenetv3_large_100.ra_in1k
@@ -566,7 +566,7 @@ spec:
                         exclusiveMaximum: true
                       sharedNoise:
                         type: object
-                        description: Each site adds only a part of the noise; for classification with aggregation.secure
+                        description: Each site adds only a part of the noise; for a linear head on DINOv2, with aggregation.secure
                         properties:
                           colludingSites:
                             type: integer

@@ -29,15 +29,18 @@ with without_optional_packages():
     from fedward_imaging.segmentation.ablation import with_ablations
     from fedward_imaging.segmentation.ballot import Ballot
     from fedward_imaging.segmentation.cases import Item, load_cases
+    from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe
     from fedward_imaging.segmentation.examples import write_examples
     from fedward_imaging.segmentation.inference import predict, slices_of
     from fedward_imaging.segmentation.label_check.masks import check_masks
-    from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network, initialise
+    from fedward_imaging.segmentation.networks import NETWORKS, add_backbone, build_network, check_network, initialise
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train, try_step
     from fedward_imaging.segmentation.transforms import Examples
     from fedward_imaging.segmentation.validation import compare, evaluate, new_tally, score_cases
+    from fedward_imaging.training.cache import Cache
     from fedward_imaging.training.checkpoint import Checkpoint
     from fedward_imaging.training.layers import repair_variances
+    from fedward_node.trainer.programs.probe_rounds import ProbeRounds
 
 __all__ = [
     "Checkpoint",
@@ -67,18 +70,12 @@ def main() -> None:
     plan = Plan.model_validate(job.plan)
     device, threads = prepare_device()
     reuse_freed_memory()
-    if not job.folders:
-        check_patient_pattern(plan.data)
-        check_network(plan)
-    torch.manual_seed(seed_of(plan.seed, "initial model"))
-    network = build_network(plan)
-    if not job.folders:
-        initialise(network, plan)
-        fedward.connect(network)
-    network.to(device)
-    if device.type != "cpu" and plan.rounds.count and not plan.is_external(job.site):
-        try_step(network, plan)
-    cases = load_cases(job.folders, plan, threads, job.state, is_external=plan.is_external(job.site))
+    network = _network_on(device, job, plan)
+    cache = Cache(job.state)
+    cases = load_cases(job.folders, plan, threads, cache, is_external=plan.is_external(job.site))
+    probe = None
+    if isinstance(network, DINOv2Probe) and cases.training and plan.rounds.count:
+        probe = ProbeRounds(network, cases.training, plan, cache)
     groups = CaseGroups(job, plan)
     federation = fedward.connect(
         network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=cases.skipped
@@ -88,14 +85,18 @@ def main() -> None:
     federation.traits = traits_of(cases.listed, plan.data)
     sample = _SAMPLE_OF_PICTURES if len(plan.training.patch) == 2 else _SAMPLE_OF_VOLUMES
     labels = LabelCheck(job, plan, cases.listed, partial(check_masks, network, plan), sample)
-    private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None
+    # A probe's pass over all slices of volumes would take many times as long as its training.
+    checks_labels = not plan.model.is_probe or len(plan.training.patch) == 2
+    has_dp_sgd = plan.training.differential_privacy and not plan.model.is_probe
+    private = DpSgd(plan, len(cases.training)) if has_dp_sgd and cases.training else None
     precision = Precision.of(network, plan.training)
     calibration = Calibration(plan, cases.listed, lambda item: slices_of(item()["image"], plan), job.min_cases)
     for task in federation:
         task.load(network)
         repair_variances(network)
         tally = new_tally(network, plan)
-        labels.run_if_due(task)
+        if checks_labels:
+            labels.run_if_due(task)
         if task.tests:
             scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True, tally=tally)
             task.submit_test(groups.add_to(with_ablations(scores, network, cases.test, plan, task, job.min_cases)))
@@ -112,15 +113,41 @@ def main() -> None:
                 task.check_metrics(metrics)
                 rows = tally.rows(job.min_cases) if tally else None
                 checkpoint.save(metrics=dict(metrics), scores=metrics.single.to_json(), votes=ballot.votes(), rows=rows)
+        reported = None
         if task.trains and not task.stopped:
-            train(network, cases.training, plan, task, checkpoint, private, precision)
+            if probe:
+                reported = probe.take_round(task)
+            else:
+                train(network, cases.training, plan, task, checkpoint, private, precision)
             _cast_votes(network, plan, checkpoint.state.get("votes"))
             calibration.contribute(network, task, checkpoint.state.get("rows"))
         if not task.stopped:
-            steps = checkpoint.state.get("steps", 0) - checkpoint.state.get("skipped", 0)
-            loss = checkpoint.state.get("loss", math.nan) / max(steps, 1)
-            privacy_loss = private.privacy_loss(task.round * steps) if private and steps else {}
-            task.submit(network, len(cases.training), metrics, steps=steps, loss=loss, **privacy_loss)
+            task.submit(network, len(cases.training), metrics, **(reported or _report(task, checkpoint, private)))
+
+
+def _network_on(device: torch.device, job: fedward.Job, plan: Plan) -> torch.nn.Module:
+    """Return the network of a site. Without data, as at the hub, save the first model and exit."""
+    if not job.folders:
+        check_patient_pattern(plan.data)
+        check_network(plan)
+    torch.manual_seed(seed_of(plan.seed, "initial model"))
+    network = build_network(plan)
+    if not job.folders:
+        initialise(network, plan)
+        fedward.connect(network)
+    add_backbone(network)
+    network.to(device)
+    if device.type != "cpu" and plan.rounds.count and not (plan.is_external(job.site) or plan.model.is_probe):
+        try_step(network, plan)
+    return network
+
+
+def _report(task: fedward.Task, checkpoint: Checkpoint, private: DpSgd | None) -> dict[str, Any]:
+    """Return the steps, the loss and the ε of a round, as arguments of `task.submit`."""
+    steps = checkpoint.state.get("steps", 0) - checkpoint.state.get("skipped", 0)
+    loss = checkpoint.state.get("loss", math.nan) / max(steps, 1)
+    privacy_loss = private.privacy_loss(task.round * steps) if private and steps else {}
+    return {"steps": steps, "loss": loss, **privacy_loss}
 
 
 def _cast_votes(network: torch.nn.Module, plan: Plan, votes: list[float] | None) -> None:

@@ -27,6 +27,15 @@ def a_plan(labels=("liver", "spleen"), evaluation=None, **training):
     )
 
 
+def probe_plan(rounds=1, labels=("liver", "spleen"), **training):
+    return folders.a_plan(
+        model={"network": {"name": "DINOv2Probe", "pretrained": "facebook/dinov2-small"}},
+        data={"dataset": "organs", "modalities": ["MR"], "regions": {name: [name] for name in labels}},
+        training={"patch": [32, 32, 1], "loss": "DiceCE"} | training,
+        rounds={"count": rounds, "quorum": 1, "deadlineS": 60, "graceS": 0},
+    )
+
+
 def two_organs(shape=(16, 16, 16)):
     labels = np.zeros(shape, np.uint8)
     labels[2:7, 4:12, :12] = 1

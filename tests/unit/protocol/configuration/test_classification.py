@@ -210,7 +210,9 @@ def test_a_job_that_cannot_be_followed_is_refused_with_the_field(given, message)
 def test_a_network_for_segmentation_refuses_the_classifiers_weights():
     model = {"network": {"name": "ResNetUNet", "pretrained": "facebook/dinov2-small"}}
 
-    with pytest.raises(UnresolvableError, match="facebook/dinov2-small fits only DINOv2, and not ResNetUNet"):
+    with pytest.raises(
+        UnresolvableError, match="facebook/dinov2-small fits only DINOv2 and DINOv2Probe, not ResNetUNet"
+    ):
         plan_for(site((128, 128)), data={"targets": None}, model=model)
 
 

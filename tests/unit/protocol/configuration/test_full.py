@@ -13,7 +13,7 @@ from fedward_protocol.plan import Exclude
 CT = site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"])
 CARDIAC = site((216, 256, 10), (1.5, 1.5, 10))
 PICTURES = site((600, 400))
-PRIVATE = {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}
+PRIVATE = {"training": {"differentialPrivacy": {"noiseMultiplier": 1}}}
 
 
 def spec_for(data, **options):

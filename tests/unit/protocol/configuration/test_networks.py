@@ -54,7 +54,7 @@ def jobs(draw):
         "batchSize": st.integers(1, 32),
         "localEpochs": st.integers(1, 1000),
         "localSteps": st.integers(1, 10**6),
-        "differentialPrivacy": st.just({"targetEpsilon": 8}),
+        "differentialPrivacy": st.just({"noiseMultiplier": 1}),
     }
     return draw(st.lists(sites, min_size=1, max_size=3)), draw(st.fixed_dictionaries({}, optional=training))
 

@@ -37,7 +37,7 @@ def test_only_a_pretrained_mobilenet_gets_muon_and_with_it_fewer_steps():
     assert epochs[0] / epochs[1] == pytest.approx(5 / 8, abs=0.05)
     for other in (
         quick(many, many, model={"network": {"name": "MobileNetUNet"}}),
-        quick(many, many, training={"differentialPrivacy": {"targetEpsilon": 8}}),
+        quick(many, many, training={"differentialPrivacy": {"noiseMultiplier": 1}}),
         quick(site(), site()),
     ):
         assert other.training.optimizer.name == "AdamW"
@@ -71,11 +71,11 @@ def test_large_volumes_get_axial_slices_whatever_their_spacing(data):
     assert (plan.model.network.name, plan.training.patch[2]) == ("MobileNetUNet", 1)
 
 
-def test_with_differential_privacy_pictures_get_a_linear_head_on_the_frozen_encoder():
-    plan = quick(PICTURES, PICTURES, training={"differentialPrivacy": {"targetEpsilon": 8}})
+def test_with_dp_sgd_pictures_get_a_linear_head_on_the_frozen_encoder():
+    plan = quick(PICTURES, PICTURES, training={"differentialPrivacy": {"noiseMultiplier": 1}})
     assert plan.model.network.pretrained == "timm/resnet18.a1_in1k"
     assert (plan.model.network.args["linear"], plan.model.trainable) == (True, ("head.*",))
-    assert plan.training.differential_privacy.target_epsilon == 8
+    assert plan.training.differential_privacy.noise_multiplier == 1
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,154 @@
+"""A linear head on the patch tokens of a frozen DINOv2 and on fixed filters, for pictures and slices of volumes.
+
+The tokens tell what a place shows, and the filters tell where exactly its edges lie. Each picture's features are
+standardised by themselves, because a mean over patients would cost privacy.
+
+A delivered bundle contains a copy of this file, so it imports nothing of Fedward that the bundle lacks.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+import torch
+from safetensors.torch import load_file
+from torch import nn
+from torch.nn.functional import group_norm, interpolate
+
+from fedward_imaging.segmentation.slice_network import SliceNetwork
+from fedward_imaging.training.dinov2 import TIMM_NAME, in_colour, load_published
+from fedward_protocol.dinov2_sizes import COLOURS, PATCH_SIDE, WIDTH
+
+# A stored head fits only these features, so other values need another name for the network.
+_BLOCKS = (5, 8, 11)
+"""The blocks whose tokens the head receives, counted from 0."""
+_PIXELS_PER_TOKEN = 8
+_PUBLISHED_SIDE = 224
+TOKEN_VALUES = len(_BLOCKS) * WIDTH
+"""Their number for each three channels."""
+FILTERS = 5
+"""Their number for each channel."""
+_FILTER_SCALE = 0.1
+"""The deviation of a filter's response, where all values of a pixel's tokens have the length 1 together."""
+_CONSTANT = 0.15
+"""The value of the feature whose weight acts as a bias."""
+_MOST_DEVIATIONS = 4.0
+
+
+class Features(NamedTuple):
+    """The input of the head for one picture, in half precision.
+
+    Attributes:
+        tokens: (values, X / 8, Y / 8).
+        filters: (responses, X, Y).
+    """
+
+    tokens: torch.Tensor
+    filters: torch.Tensor
+
+
+class DINOv2Probe(SliceNetwork):
+    """Only the head is in `state_dict`. Call `load_encoder` before the first prediction.
+
+    Args:
+        spatial_dims: 2 for pictures, 3 for volumes.
+        in_channels: of an image. The backbone takes three at a time.
+        out_channels: logits of a voxel.
+        slice_axis: of a volume; the slices along it are segmented one by one.
+
+    Attributes:
+        recall: returns the features of a picture if they are stored somewhere.
+    """
+
+    encoder: Any
+
+    def __init__(self, spatial_dims: int, in_channels: int, out_channels: int, slice_axis: int = 2) -> None:
+        super().__init__(spatial_dims, slice_axis, mirror_axis=None)
+        self._widths = [math.ceil(in_channels / COLOURS) * TOKEN_VALUES, in_channels * FILTERS, 1]
+        self.head = nn.Conv2d(sum(self._widths), out_channels, kernel_size=1)
+        for tensor in self.head.parameters():
+            nn.init.zeros_(tensor)
+        self.recall: Callable[[torch.Tensor], Features | None] = lambda _: None
+
+    def load_encoder(self, weights: Mapping[str, torch.Tensor]) -> None:
+        """Build the backbone from the tensors of facebook/dinov2-small."""
+        import timm  # this takes seconds, which the other networks do not need
+
+        encoder = timm.create_model(
+            TIMM_NAME, img_size=_PUBLISHED_SIDE, depth=max(_BLOCKS) + 1, dynamic_img_size=True, weight_init="skip"
+        )
+        load_published(encoder, weights)
+        # As buffers that are not persistent, its tensors follow the network to a device, but never train or travel.
+        for layer in encoder.modules():
+            for name, parameter in list(layer.named_parameters(recurse=False)):
+                delattr(layer, name)
+                layer.register_buffer(name, parameter.detach(), persistent=False)
+        self.encoder = encoder.to(self.head.weight.device)
+
+    @torch.no_grad()
+    def describe(self, picture: torch.Tensor) -> Features:
+        """Return the features of a normalised picture (channels, X, Y)."""
+        pictures = picture[None].to(self.head.weight).contiguous()
+        return Features(self._tokens(pictures)[0].half(), _filters(pictures)[0].half())
+
+    def decide(self, features: Features) -> torch.Tensor:
+        """Return the logits (outputs, X, Y) of a picture."""
+        assert self.head.bias is not None
+        of_tokens, of_filters, of_constant = torch.split(self.head.weight.flatten(1), self._widths, dim=1)
+        tokens, filters = (each.to(of_tokens) for each in features)
+        bias = self.head.bias[:, None] + _CONSTANT * of_constant
+        coarse = (of_tokens @ tokens.flatten(1) + bias).reshape(1, -1, *tokens.shape[1:])
+        smooth: torch.Tensor = interpolate(coarse, filters.shape[1:], mode="bilinear")[0]
+        return smooth + (of_filters @ filters.flatten(1)).reshape(smooth.shape)
+
+    def _segment(self, pictures: torch.Tensor) -> torch.Tensor:
+        assert self.head.bias is not None
+        # A job's first model needs no features, and neither does a check of shapes.
+        if pictures.is_meta or not self.head.weight.any():
+            return self.head.bias[:, None, None].repeat(len(pictures), 1, *pictures.shape[2:])
+        # Single precision everywhere, so that the features of all sites and of prediction agree.
+        with torch.autocast(pictures.device.type, enabled=False):
+            plain = pictures.as_subclass(torch.Tensor)
+            return torch.stack([self.decide(self.recall(each) or self.describe(each)) for each in plain])
+
+    def _tokens(self, pictures: torch.Tensor) -> torch.Tensor:
+        in_rows = in_colour(pictures).flatten(0, 1).mT
+        size = [length // _PIXELS_PER_TOKEN * PATCH_SIDE for length in in_rows.shape[2:]]
+        enlarged = interpolate(in_rows, size, mode="bicubic")
+        blocks = self.encoder.forward_intermediates(enlarged, indices=list(_BLOCKS), intermediates_only=True)
+        tokens = torch.cat(blocks, dim=1).mT
+        joined = tokens.reshape(len(pictures), -1, *tokens.shape[2:])
+        return _standardised(joined, least_variance=1e-8) / math.sqrt(joined.shape[1])
+
+
+def with_encoder(weights: str, **arguments: int) -> DINOv2Probe:
+    """Build the network of a bundle, given the file of its backbone."""
+    network = DINOv2Probe(**arguments)
+    network.load_encoder(load_file(weights))
+    return network
+
+
+def _filters(pictures: torch.Tensor) -> torch.Tensor:
+    """Return each channel's brightness, and its contrast to surroundings of several sizes."""
+    blurred = {sigma: _blurred(pictures, sigma) for sigma in (1, 2, 4, 16)}
+    brightness = torch.cat([blurred[1], blurred[4]], dim=1)
+    contrast = torch.cat([pictures - blurred[2], blurred[1] - blurred[4], blurred[1] - blurred[16]], dim=1)
+    responses = [_standardised(brightness, least_variance=1e-2), _standardised(contrast, least_variance=1e-3)]
+    return _FILTER_SCALE * torch.cat(responses, dim=1).clamp(-_MOST_DEVIATIONS, _MOST_DEVIATIONS)
+
+
+def _blurred(pictures: torch.Tensor, sigma: float) -> torch.Tensor:
+    """Apply a Gaussian filter that gives no weight to what lies beyond the edges."""
+
+    def weights(length: int) -> torch.Tensor:
+        positions = torch.arange(length, device=pictures.device)
+        exponents = -((positions[:, None] - positions) / sigma).square() / 2
+        return exponents.clamp(min=-40).softmax(dim=1)  # denormal numbers are slow
+
+    return weights(pictures.shape[2]) @ pictures @ weights(pictures.shape[3]).T
+
+
+def _standardised(features: torch.Tensor, least_variance: float) -> torch.Tensor:
+    return group_norm(features.contiguous(), features.shape[1], eps=least_variance)

@@ -1,0 +1,20 @@
+"""The frozen backbone of a DINOv2Probe. A bundle has a copy, so that prediction needs no download."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedward_imaging.training.pretrained import find_copy
+from fedward_protocol.pretrained import DINOV2_SMALL
+
+BACKBONE = "dinov2-small.safetensors"
+"""The name of the copy, which lies beside the bundle's own weights."""
+
+
+def find_backbone(model: Path | None = None) -> Path:
+    """Return the copy that belongs to a model's weights, or else the published file.
+
+    Raises:
+        RefusedError: neither is available.
+    """
+    return find_copy(DINOV2_SMALL, BACKBONE, model)

@@ -1,0 +1,138 @@
+"""Choose the windows of each patient on which a DINOv2Probe trains, and compute their features once.
+
+The choice depends on nothing but that patient's own cases, so clipping their gradient still bounds their influence.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, NamedTuple
+
+import torch
+
+from fedward_imaging.boxes import Box
+from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, cases_of
+from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe, Features
+from fedward_imaging.segmentation.inference import slices_of, window_boxes
+from fedward_imaging.segmentation.resampling import cut
+from fedward_imaging.training.cache import Arrays, Cache
+from fedward_protocol.plan import Plan
+
+_WINDOWS_PER_STRATUM = 4
+_MOST_WINDOWS = 16
+"""A patient has no more, unless each has a region of its own. That bounds time and memory for scans of any size."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """A picture, or a part of a slice, as prediction would cut it.
+
+    Attributes:
+        read: returns its features, and its regions (regions, X, Y): 0, `INSIDE` or `UNKNOWN`.
+        weight: the number of the patient's windows that it stands for.
+    """
+
+    read: Callable[[], tuple[Features, torch.Tensor]]
+    weight: float
+
+
+class _Place(NamedTuple):
+    case: Item
+    box: Box
+
+
+class WindowStore:
+    """Keeps the features of windows in the cache. Those for which it has no room are computed for each use."""
+
+    def __init__(self, network: DINOv2Probe, plan: Plan, cache: Cache) -> None:
+        self._network = network
+        self._plan = plan
+        self._cache = cache
+        self._by_picture: dict[bytes, Callable[[], Arrays]] = {}
+        self._uncached = 0
+
+    def windows_of(self, patients: Sequence[Item]) -> list[list[Window]]:
+        """Return the windows of each training item."""
+        windows = [[self._keep(*chosen) for chosen in _choose_places(each, self._plan)] for each in patients]
+        if self._uncached:
+            text = "the cache has no room for the features of %d windows, which slows training; %s"
+            _log.warning(text, self._uncached, self._cache.remedy())
+        return windows
+
+    def recall(self, picture: torch.Tensor) -> Features | None:
+        """Return the features of a picture if it is one of the windows."""
+        read = self._by_picture.get(_digest(picture))
+        return _unpack(read)[0] if read else None
+
+    def _keep(self, place: _Place, weight: float) -> Window:
+        read = self._cache.keep(self._compute(place))
+        if read:
+            self._by_picture[_digest(self._picture(place.case(), place.box))] = read
+        else:
+            self._uncached += 1
+        return Window(partial(_unpack, read or partial(self._compute, place)), weight)
+
+    def _picture(self, case: dict[str, Any], box: Box) -> torch.Tensor:
+        return slices_of(cut(case["image"], box), self._plan)[0]
+
+    def _compute(self, place: _Place) -> Arrays:
+        case = place.case()
+        tokens, filters = self._network.describe(self._picture(case, place.box))
+        regions = slices_of(_regions(case, place.box), self._plan)[0].contiguous()
+        return {"tokens": tokens.cpu().numpy(), "filters": filters.cpu().numpy(), "regions": regions.numpy()}
+
+
+def _choose_places(patient: Item, plan: Plan) -> Iterator[tuple[_Place, float]]:
+    """Yield a stratified sample of a patient's windows, with their weights.
+
+    Each window belongs to the rarest region that it shows, or to the background, so that no small region is missed.
+    """
+    places = []
+    shown: list[list[int]] = []
+    for item in cases_of(patient):
+        case = item()
+        for box in window_boxes(case["image"], plan):
+            parts = case["parts"][case["label"][0][_within(box)].unique().long()]
+            if (parts != UNKNOWN).any():
+                places.append(_Place(item, box))
+                shown.append((parts == INSIDE).any(dim=0).nonzero()[:, 0].tolist())
+    counts = Counter(region for regions in shown for region in regions)
+    strata: dict[int | None, list[_Place]] = {}
+    for place, regions in zip(places, shown, strict=True):
+        strata.setdefault(min(regions, key=counts.__getitem__, default=None), []).append(place)
+    for members in strata.values():
+        chosen = _evenly_spaced(members, max(1, min(_WINDOWS_PER_STRATUM, _MOST_WINDOWS // len(strata))))
+        yield from ((place, len(members) / len(chosen)) for place in chosen)
+
+
+def _evenly_spaced(members: Sequence[_Place], most: int) -> list[_Place]:
+    count = min(most, len(members))
+    return [members[int((number + 0.5) * len(members) / count)] for number in range(count)]
+
+
+def _within(box: Box) -> Box:
+    return tuple(slice(max(0, side.start), side.stop) for side in box)
+
+
+def _regions(case: dict[str, Any], box: Box) -> torch.Tensor:
+    """Return the regions (regions, X, Y, Z) of a window. Beyond the scan's edges they are unknown."""
+    label = case["label"]
+    regions: torch.Tensor = case["parts"].T[:, cut(label, box)[0].long()]
+    is_scanned = cut(torch.tensor(True).expand(label.shape), box)
+    return regions.masked_fill(~is_scanned, UNKNOWN)
+
+
+def _unpack(read: Callable[[], Arrays]) -> tuple[Features, torch.Tensor]:
+    tensors = {name: torch.from_numpy(values) for name, values in read().items()}
+    return Features(tensors["tokens"], tensors["filters"]), tensors["regions"]
+
+
+def _digest(picture: torch.Tensor) -> bytes:
+    return hashlib.sha256(str(picture.shape).encode() + picture.cpu().numpy().tobytes()).digest()

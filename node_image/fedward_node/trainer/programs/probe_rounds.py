@@ -1,0 +1,32 @@
+"""The rounds of a segmentation with a DINOv2Probe."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import fedward
+from fedward_imaging.segmentation.cases import Item
+from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe
+from fedward_imaging.segmentation.probe_fit import ProbeFit
+from fedward_imaging.segmentation.probe_windows import WindowStore
+from fedward_imaging.training.cache import Cache
+from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_protocol.plan import Plan
+
+
+class ProbeRounds:
+    """Computes the features of the training patients once, and then takes one step in each round."""
+
+    def __init__(self, network: DINOv2Probe, patients: Sequence[Item], plan: Plan, cache: Cache) -> None:
+        store = WindowStore(network, plan, cache)
+        network.recall = store.recall
+        self._patients = len(patients)
+        self._noise = PrivateSums(plan) if plan.training.differential_privacy else None
+        self._fit = ProbeFit(network, store.windows_of(patients), plan, self._noise)
+
+    def take_round(self, task: fedward.Task) -> dict[str, Any]:
+        """Change the head, and return further arguments of `task.submit`."""
+        self._fit.take_step(task.learning_rate)
+        task.progress(1.0, cases=self._patients)
+        return {"steps": 1, **(self._noise.privacy_loss(task.round) if self._noise else {})}

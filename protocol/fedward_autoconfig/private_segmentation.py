@@ -1,0 +1,108 @@
+"""Choose a linear head on frozen DINOv2 features for a private segmentation, and how it is trained.
+
+The schedule follows from public numbers only: the budget, and the numbers of patients and sites.
+"""
+
+from __future__ import annotations
+
+import math
+
+from fedward_autoconfig.capabilities import Capability
+from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.private_sums import choose_secure_sum, signal_to_noise
+from fedward_autoconfig.resolution import state_ceilings
+from fedward_autoconfig.scores import choose_score_noise
+from fedward_autoconfig.slices import choose_fitted_windows, choose_slices, suits_slices
+from fedward_protocol.dinov2_sizes import COLOURS
+from fedward_protocol.plan.model import DINOV2_PROBE
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.privacy.utility import MOST_NOISE
+from fedward_protocol.probe import FIELDS_OF_STEPS
+from fedward_protocol.tasks import SEGMENTATION
+
+_FIELDS_OF_OTHER_NETWORKS = (
+    *FIELDS_OF_STEPS,
+    "model.initial",
+    "model.local",
+    "model.trainable",
+    "privacy.filters",
+    "training.channelDropout",
+    "training.optimizer.lr",
+    "training.patch",
+)
+_UNET_PARAMETERS = 500_000
+_ROUNDS = 40
+_FEWEST_ROUNDS = 15
+"""A round is one step, and fewer do not reach a useful head."""
+_MOMENTUM = 0.8
+_DISTANCE = 3.0
+"""The sum of all steps, relative to the signal-to-noise ratio of one release of the whole budget."""
+_LARGEST_RATE = 6.0
+_SECONDS_PER_CROP = 0.5
+"""The time on a slow CPU core, for the deadline."""
+
+
+def uses_probe(draft: Draft, pool: Pool) -> bool:
+    """Return whether the job trains a probe: because it names one, or because that is its best private model."""
+    if draft.get("model.network") is not None:
+        return draft.has_probe
+    if not (draft.has_pretrained and draft.can_use(Capability.PROBE)):
+        return False
+    if any(draft.get(field) for field in _FIELDS_OF_OTHER_NETWORKS):
+        return False
+    if draft.get("training.differentialPrivacy.sharedNoise") is not None:  # no other network can share its noise
+        return True
+    # Without the sampling of DP-SGD, the same noiseMultiplier would mean a far larger ε.
+    if draft.get("training.differentialPrivacy.targetEpsilon") is None:
+        return False
+    if (draft.get("rounds.count") or _ROUNDS) < _FEWEST_ROUNDS or _affords_a_unet(draft, pool):
+        return False
+    # For volumes, no measurement shows yet that it beats DP-SGD.
+    with draft.at_effort("quick"):
+        return pool.dimensions == 2 and suits_slices(draft, pool)
+
+
+def _affords_a_unet(draft: Draft, pool: Pool) -> bool:
+    """Return whether a long training has enough patients for a whole network to learn despite the noise."""
+    signal = signal_to_noise(draft, draft.training_samples(pool.sites.values()), _ROUNDS)
+    return not draft.is_quick and math.sqrt(_UNET_PARAMETERS) / signal <= MOST_NOISE
+
+
+def configure_probe(draft: Draft, pool: Pool, channels: int, outputs: int, memory_gib: float) -> None:
+    """Complete a job whose channels and regions are chosen."""
+    reason = "every trained parameter receives noise, so only a linear head on frozen features trains and travels"
+    draft.choose("model.network.name", DINOV2_PROBE, reason)
+    draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
+    draft.keep("training.batchSize")
+    with draft.at_effort("quick"):  # the backbone's features are best for crops of that size
+        geometry = choose_slices(draft, pool, outputs, memory_gib)
+    state_ceilings(draft, pool)
+    choose_fitted_windows(draft, pool)
+
+    samples = draft.training_samples(pool.sites.values())
+    rounds = _choose_steps(draft, samples)
+    choose_secure_sum(draft, samples)
+    choose_score_noise(draft, SEGMENTATION, max(samples))
+    draft.choose("evaluation.every", rounds, "an evaluation takes longer than all steps together")
+    crops = pool.cases * max(1, geometry.crops_per_scan) * math.ceil(channels / COLOURS)
+    hours = min(math.ceil(5 * crops * _SECONDS_PER_CROP / 3600), 9999)
+    draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
+
+
+def _choose_steps(draft: Draft, samples: list[int]) -> int:
+    """Choose the number of steps and their length, and return their number."""
+    draft.choose("training.loss", "DiceCE", "the length of the steps was chosen with this loss")
+    rounds = max(1, draft.choose("rounds.count", _ROUNDS, "each is one step on all patients"))
+    reason = "momentum averages the noise of several rounds"
+    momentum = 0.0
+    if draft.choose("aggregation.algorithm", "FedAvgM", reason) == "FedAvgM":
+        momentum = draft.choose("aggregation.serverMomentum", _MOMENTUM, reason)
+    rate, reason = _LARGEST_RATE, "larger steps would oscillate"
+    if draft.is_private:
+        allowed = _DISTANCE * signal_to_noise(draft, samples, rounds) * (1 - momentum) / rounds
+        if allowed < rate:
+            rate, reason = allowed, f"the head moves as far as the noise on about {sum(samples):,} patients allows"
+    bound = draft.get("training.differentialPrivacy.maxGradNorm") or 1
+    draft.choose("training.optimizer.lr", float(f"{min(rate / bound, 10):.2g}"), reason)
+    return rounds

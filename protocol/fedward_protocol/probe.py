@@ -1,0 +1,46 @@
+"""What follows from a plan for a segmentation with a DINOv2Probe. Hub, trainer and CLI use it, so it needs no torch."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedward_protocol.plan import Model, Training
+from fedward_protocol.plan.model import DINOV2_PROBE
+from fedward_protocol.pretrained import DINOV2_SMALL
+
+FIELDS_OF_STEPS = (
+    "training.localEpochs",
+    "training.localSteps",
+    "training.batchSize",
+    "training.cpuAmp",
+    "training.proximal",
+    "training.warmupSteps",
+    "training.augmentation",
+    "training.foregroundFraction",
+    "training.optimizer.name",
+    "training.optimizer.weightDecay",
+)
+"""They describe steps on random crops. A probe takes one plain step in a round, on features that never change."""
+
+
+def unused_fields(model: Model) -> set[str]:
+    """Return the paths of the fields that have no effect on a segmentation's network."""
+    return {*FIELDS_OF_STEPS, "training.mirror", "training.amp"} if model.is_probe else set()
+
+
+def conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:
+    """Yield each field that a probe cannot follow, and what to do about it."""
+    if not (model.network and model.is_probe):
+        return
+    if model.network.pretrained != DINOV2_SMALL.name:
+        yield "model.network.pretrained", f"set it to {DINOV2_SMALL.name}, the weights of this network"
+    if len(training.patch) == 3 and training.patch[model.network.slice_axis(3) or 0] != 1:
+        yield "training.patch", f"a {DINOV2_PROBE} takes one slice at a time; set it to 1 along the slice axis"
+    refused = {
+        "model.trainable": model.trainable,
+        "training.channelDropout": training.channel_dropout,
+        "training.augmentation": training.augmentation,
+        "training.localSteps": (training.local_steps or 1) > 1,
+    }
+    cause = f"a {DINOV2_PROBE} trains its whole head with one step in a round, on features that never change"
+    yield from ((field, f"{cause}; remove it, or name another network") for field, value in refused.items() if value)

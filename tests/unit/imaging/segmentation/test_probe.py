@@ -1,0 +1,85 @@
+"""The linear head on frozen DINOv2 features, from its training program to its bundle."""
+
+import runpy
+
+import numpy as np
+import pytest
+from tests.unit.imaging.segmentation.factories import probe_plan, published, two_organs, write_dataset
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_cli.folders.bundles import write_monai_bundle
+from fedward_cli.folders.run import Folder
+from fedward_imaging.training.pretrained import VARIABLE
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.tensors import read_tensors
+
+pytestmark = pytest.mark.torch
+
+ROUNDS = 20
+
+
+def train(folder, privacy):
+    """Return plan, submissions and the last model of a site whose slices are smaller than the patch."""
+    published(DINOV2_SMALL)
+    plan = probe_plan(ROUNDS, differentialPrivacy=privacy, activation="softmax", optimizer={"lr": 6})
+    data = write_dataset(folder / "data", two_organs((16, 14, 2)).repeat(2, axis=0).repeat(2, axis=1), cases=5)
+    tasks = [{"evaluates": number == ROUNDS - 1} for number in range(ROUNDS)]
+    found = agent.run(plan, data, agent.create_model(plan, folder), folder / "s", tasks)
+    return plan, found, folder / f"s/{ROUNDS}.safetensors"
+
+
+def test_only_the_head_leaves_and_the_rounds_spend_the_jobs_epsilon(tmp_path):
+    _, found, model = train(tmp_path, {"targetEpsilon": 8})
+
+    assert found[-1]["epsilon"] == pytest.approx(8)
+    first, last = read_tensors(tmp_path / "initial.safetensors"), read_tensors(model)
+    assert last.keys() == {"head.weight", "head.bias"}
+    np.testing.assert_array_equal(first["head.bias"], last["head.bias"])
+    assert not last["head.weight"][0].any()
+    # The noise of 20 steps of the length 6, each with a deviation of √20 / μ on a sum over 4 patients.
+    assert last["head.weight"][1:].std() == pytest.approx(6 * ROUNDS / 1.666 / 4, rel=0.15)
+
+
+@pytest.mark.extended
+def test_it_learns_two_organs_and_its_bundle_predicts_alike_without_a_download(tmp_path, monkeypatch):
+    import torch
+
+    from fedward_imaging.segmentation.networks import load_network
+
+    plan, found, model = train(tmp_path, None)
+    total, count = found[-1]["metrics"]["dice"]
+    assert total / count > 0.7
+
+    folder = Folder(tmp_path)
+    model.rename(folder.model)
+    write_monai_bundle(folder, plan)
+    monkeypatch.setenv(VARIABLE, str(tmp_path / "nothing"))
+    monkeypatch.syspath_prepend(folder.bundle)
+    delivered = runpy.run_path(str(folder.bundle / "load.py"))["load_network"]()
+
+    assert not any("from fedward" in path.read_text() for path in folder.bundle.glob("*.py"))
+    images = torch.randn(1, 1, 32, 48, 1)
+    torch.testing.assert_close(delivered(images), load_network(plan, folder.model)(images))
+
+
+def test_a_few_windows_stand_for_a_long_volume_and_show_its_smallest_region(tmp_path):
+    from fedward_imaging.segmentation.cases import INSIDE, load_cases
+    from fedward_imaging.segmentation.networks import add_backbone, build_network
+    from fedward_imaging.segmentation.probe_windows import WindowStore
+    from fedward_imaging.training.cache import Cache
+
+    published(DINOV2_SMALL)
+    labels = np.zeros((32, 32, 200), np.uint8)
+    labels[:8, :8, 20:120] = 1
+    labels[20:22, 20:22, 21] = 2
+    plan = probe_plan()
+    network = build_network(plan)
+    add_backbone(network)
+    cases = load_cases([write_dataset(tmp_path / "data", labels)], plan, threads=1)
+
+    (windows,) = WindowStore(network, plan, Cache(tmp_path)).windows_of(cases.training[:1])
+
+    assert len(windows) <= 16
+    assert sum(each.weight for each in windows) == pytest.approx(200)
+    voxels = sum(each.weight * (each.read()[1] == INSIDE).sum(dim=(1, 2)) for each in windows)
+    assert voxels.tolist() == pytest.approx([6400, 4])
