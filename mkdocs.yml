@@ -34,6 +34,7 @@ nav:
           - Run a job across hospitals: how-to/cluster-job.md
           - Classify scans: how-to/classification.md
           - Federate your own program: how-to/training-programs.md
+          - Lightning, Hugging Face and MONAI's engines: how-to/frameworks.md
           - Train a MONAI bundle: how-to/monai-bundles.md
           - Start from existing weights: how-to/existing-weights.md
           - Large models and slow links: how-to/large-models.md

@@ -6,11 +6,13 @@ import math
 import sys
 import time
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias
 
+from fedward.checkpoints import Checkpoints
 from fedward.exchange import Exchange
 from fedward.job_file import Job
 from fedward.models import Model
@@ -91,6 +93,20 @@ class Task:
             RefusedError: the model's tensors are not the federation's, or this site's own values are lost.
         """
         self._exchange.load(model)
+
+    @contextmanager
+    def checkpoint(self) -> Iterator[tuple[Path | None, Path]]:
+        """Carry an optimiser and a schedule from round to round, also across a restart of the program.
+
+        Use it as `with task.checkpoint() as (previous, new):`. Resume from `previous` unless it is None, train, and
+        save a file or a folder at `new`. If resuming restores weights too, call `load` after it.
+        """
+        checkpoints = Checkpoints(self._job.state, self.round)
+        if self._federation._is_main:
+            checkpoints.discard()
+        yield checkpoints.previous(), checkpoints.draft
+        if self._federation._is_main and self.trains:
+            checkpoints.keep()
 
     def progress(
         self,

@@ -20,6 +20,7 @@ from PIL import Image
 
 from fedward import Task
 from fedward_cli.records import read_result
+from fedward_protocol.tensors import read_tensors
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/how-to/training-programs.md"
@@ -89,6 +90,17 @@ def test_an_own_network_learns_at_hospitals_with_other_layouts_and_label_numbers
     run(federate, tmp_path, "--out=out")
     assert [site.metrics["dice"] > 0.9 for site in read_result(tmp_path / "out").sites] == [True, True]
     assert "own-network" in run("fedward audit patient P105 --from out --only north", tmp_path)
+
+
+@pytest.mark.extended
+def test_scaffold_finds_the_optimum_that_fedavg_misses(tmp_path):
+    prepare, federate = header_commands("scaffold/train.py")
+    run(prepare, tmp_path)
+    run(federate, tmp_path, "--out=out")
+    model = read_tensors(tmp_path / "out/model.safetensors")
+    # Ten steps take a site this share of the way to its own optimum.
+    north, south = 1 - 0.9**10, 1 - 0.6**10
+    assert (model["scaffold"][0], model["fedavg"][0]) == pytest.approx((0.8, south / (north + south)), abs=1e-3)
 
 
 def check_completed(out: Path, metric: str) -> None:

@@ -1,0 +1,52 @@
+"""Keep a program's own checkpoint from one round to the next."""
+
+from __future__ import annotations
+
+import shutil
+import warnings
+from pathlib import Path
+
+
+class Checkpoints:
+    """The checkpoints in a state folder, seen from one round. Each is a file or a folder of the program's choice.
+
+    Attributes:
+        draft: Where the program saves this round's checkpoint. It counts only after `keep`.
+    """
+
+    def __init__(self, state: Path, round_number: int) -> None:
+        self._folder = state.absolute() / "fedward-checkpoints"
+        self._round = round_number
+        self._kept = self._folder / f"round-{round_number:06}"
+        self.draft = self._folder / "draft"
+        self._folder.mkdir(exist_ok=True)
+
+    def previous(self) -> Path | None:
+        """Return the latest checkpoint of an earlier round, so that a repeated round starts as it did before."""
+        earlier = self._earlier()
+        if not earlier and self._round > 1:
+            message = f"this site has no checkpoint in round {self._round}, so optimiser and schedule start again"
+            warnings.warn(message, stacklevel=4)
+        return earlier[-1] if earlier else None
+
+    def discard(self) -> None:
+        """Delete what an interrupted round has saved."""
+        _delete(self.draft)
+
+    def keep(self) -> None:
+        """Keep the draft, and of the earlier checkpoints only the one that this round started from."""
+        if not self.draft.exists():
+            return
+        _delete(self._kept)
+        self.draft.rename(self._kept)
+        for old in self._earlier()[:-1]:
+            _delete(old)
+
+    def _earlier(self) -> list[Path]:
+        return sorted(each for each in self._folder.glob("round-*") if each < self._kept)
+
+
+def _delete(path: Path) -> None:
+    if path.is_dir():
+        shutil.rmtree(path)
+    path.unlink(missing_ok=True)
