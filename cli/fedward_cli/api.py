@@ -109,6 +109,7 @@ def run(
     settings: Mapping[str, object] | None = None,
     arguments: Sequence[str] = (),
     include: Sequence[str] = (),
+    root: str | os.PathLike[str] | None = None,
     effort: Literal["quick", "full"] | None = None,
     targets: Sequence[str] = (),
     quiet: bool = False,
@@ -126,6 +127,7 @@ def run(
         settings: fields of the job's spec, such as `{"training.optimizer.lr": 1e-3}`.
         arguments: of the training program.
         include: patterns of files that travel with the training program.
+        root: the top folder of the training program's project, as for `--root`.
         effort: size and length of automatic training.
         targets: the columns of `labels.csv` to classify by, as for `--target`; without any, the task segments.
         quiet: print neither progress nor warnings.
@@ -148,6 +150,7 @@ def run(
         overrides=[Override(name, value, f"settings[{name!r}]") for name, value in (settings or {}).items()],
         arguments=[str(each) for each in arguments],
         include=include,
+        root=None if root is None else Path(root),
         effort=effort,
         targets=targets,
     )

@@ -18,6 +18,7 @@ import traceback
 from bdb import BdbQuit
 from pathlib import Path
 
+from fedward import working_folder
 from fedward.client import VARIABLE, DivergedError, job
 from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
 from fedward_protocol.files import is_full
@@ -39,9 +40,9 @@ def main(arguments: list[str]) -> None:
     try:
         if program.endswith(".py"):
             sys.path.insert(0, str(Path(program).absolute().parent))
-            if _includes_files():
+            if VARIABLE in os.environ:
                 program = sys.argv[0] = str(Path(program).absolute())
-                os.chdir(Path(program).parent)
+                working_folder.enter(Path(program), job())
             runpy.run_path(program, run_name="__main__")
         else:
             runpy.run_module(program, run_name="__main__", alter_sys=True)
@@ -58,11 +59,6 @@ def main(arguments: list[str]) -> None:
         if not file.exists():  # of several processes, the first one has the cause
             file.write_text(json.dumps(failure))
         raise
-
-
-def _includes_files() -> bool:
-    script = job().plan["model"].get("script") if VARIABLE in os.environ else None
-    return bool(script and script.get("include"))
 
 
 def explain(error: Exception) -> RefusedError:

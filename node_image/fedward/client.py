@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from fedward import standalone_settings
+from fedward import standalone_settings, working_folder
 from fedward.cases import Case
 from fedward.exchange import DivergedError
 from fedward.initial import load_initial
@@ -169,6 +169,7 @@ class Federation:
                 task._end()
 
     def _connect(self) -> None:
+        working_folder.note_left_behind(self._job)
         self._socket.connect(self._job.socket or "")
         self._is_connected = True
         cases = {"training": self.training_cases, "validation": self.validation_cases, "skipped": self.skipped_cases}

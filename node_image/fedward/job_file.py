@@ -72,11 +72,11 @@ class Job:
 
     @classmethod
     def read(cls, path: Path) -> Job:
-        """Read the job file."""
+        """Read the job file. Its paths become absolute, because a program may change its working folder."""
         fields = json.loads(path.read_text())
         for name in ("state", "initial", "weights", "label_findings"):
-            fields[name] = Path(fields[name]) if fields.get(name) else None
-        return cls(**fields | {"folders": tuple(map(Path, fields["folders"]))})
+            fields[name] = Path(fields[name]).absolute() if fields.get(name) else None
+        return cls(**fields | {"folders": tuple(Path(each).absolute() for each in fields["folders"])})
 
 
 @functools.cache

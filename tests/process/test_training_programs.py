@@ -350,3 +350,22 @@ async def test_only_a_program_that_keeps_crashing_asks_for_a_fresh_pod(tmp_path,
     async with started(tmp_path, SMALL.format(work=work), options={"has_fresh_pods": True}, w=(2, 2)) as program:
         with pytest.raises(error):
             await program.run(round_of(tmp_path, 1), lambda progress: None)
+
+
+def test_sites_write_into_their_own_folders_and_the_run_names_a_programs_mistakes(tmp_path, monkeypatch):
+    (tmp_path / "code").mkdir()
+    (tmp_path / "helpers.py").touch()
+    text = SMALL.format(work="model['w'] += 1; print(federation.site, file=open('last.pt', 'w'))")
+    (tmp_path / "code/train.py").write_text("import helpers" + text.replace("task.load(model)", "pass"))
+    monkeypatch.chdir(tmp_path)
+    settings = ("sites.names=[north,south]", "rounds.count=1")
+    result = federate(tmp_path, overrides=settings, program=tmp_path / "code/train.py")
+    assert sorted(path.read_text() for path in tmp_path.rglob("last.pt")) == ["north\n", "south\n"]
+    assert {"ModuleLeftBehind", "ModelNotLoaded"} <= {problem.reason for problem in result.problems}
+
+
+@pytest.mark.usefixtures("forked")
+def test_a_program_that_names_a_file_of_the_working_directory_still_finds_it(tmp_path, monkeypatch):
+    (tmp_path / "settings.txt").touch()
+    monkeypatch.chdir(tmp_path)
+    assert first_model(tmp_path, "open('settings.txt')", processes=1)["w"] == 1

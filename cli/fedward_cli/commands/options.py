@@ -56,6 +56,10 @@ Include = Annotated[
     list[str] | None,
     typer.Option(metavar="PATTERN", help="Text files in the program's folder that travel with it: 'configs/*.yaml'"),
 ]
+Root = Annotated[
+    Path | None,
+    typer.Option(metavar="DIR", help="Top folder of the program's project, from which imports and --include start."),
+]
 Namespace = Annotated[
     str | None, typer.Option("--namespace", "-n", help="Namespace of the FederatedJob; kubectl's default if left out.")
 ]

@@ -15,6 +15,7 @@ from fedward_cli.commands.options import (
     ExternalSites,
     Include,
     Overrides,
+    Root,
     Rounds,
     Sites,
     Source,
@@ -60,6 +61,7 @@ def run(
     test_fraction: TestFraction = None,
     train_alone: TrainAlone = False,
     targets: Targets = None,
+    root: Root = None,
 ) -> None:
     """Run a job on this machine, with the same processes, certificates and protocol as in a cluster.
 
@@ -80,6 +82,7 @@ def run(
         overrides=overrides or (),
         arguments=arguments or (),
         include=include or (),
+        root=root,
         effort=effort,
         external_sites=external_sites or (),
         test_fraction=test_fraction,
@@ -120,6 +123,7 @@ def plan(
     test_fraction: TestFraction = None,
     train_alone: TrainAlone = False,
     targets: Targets = None,
+    root: Root = None,
 ) -> None:
     """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
     from fedward_cli.deprecated.documents import of_plan
@@ -134,6 +138,7 @@ def plan(
         overrides=overrides or (),
         arguments=arguments or (),
         include=include or (),
+        root=root,
         effort=effort,
         external_sites=external_sites or (),
         test_fraction=test_fraction,

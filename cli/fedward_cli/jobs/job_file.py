@@ -220,6 +220,7 @@ def load_job(
     *,
     spec: Mapping[str, Any] | None = None,
     include: Sequence[str] = (),
+    root: Path | None = None,
 ) -> JobFile:
     """Read a job's file, or build the job of a training program, a bundle or data alone.
 
@@ -230,12 +231,13 @@ def load_job(
         arguments: arguments of the training program.
         spec: of a job without a source, as for `new_job`.
         include: patterns of further files of a training program.
+        root: the top folder of a training program's project.
 
     Raises:
         InputError: with everything that is wrong.
     """
     path = source or _NO_SOURCE
-    documents = _documents(source, folders, arguments, spec, include)
+    documents = _documents(source, folders, arguments, spec, include, root)
     jobs = [each for each in documents if each["kind"] == "FederatedJob"]
     if len(jobs) != 1:
         raise InputError(f"{path}: must contain one FederatedJob, not {len(jobs)}")
@@ -327,11 +329,14 @@ def _documents(
     arguments: Sequence[str],
     spec: Mapping[str, Any] | None,
     include: Sequence[str],
+    root: Path | None,
 ) -> list[dict[str, Any]]:
-    if include and (source is None or source.suffix != ".py"):
-        raise InputError("--include: applies to a training program (.py) only; leave it out")
+    if (include or root) and (source is None or source.suffix != ".py"):
+        raise InputError(
+            f"--{'include' if include else 'root'}: applies to a training program (.py) only; leave it out"
+        )
     if source is None or source.suffix == ".py" or source.is_dir():
-        return new_job(source, folders, arguments, spec, include)
+        return new_job(source, folders, arguments, spec, include, root)
     if arguments:
         raise InputError(f"{source}: takes no arguments, but got {' '.join(arguments)}")
     return _read_yaml(source)

@@ -13,6 +13,7 @@ from typing import Any
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.program_files import asks_for_cases, included_paths, program_files
+from fedward_cli.jobs.project import ENTRY, project_files
 from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.plan import metric_name
@@ -62,6 +63,7 @@ def new_job(
     arguments: Sequence[str],
     spec: Mapping[str, Any] | None = None,
     include: Sequence[str] = (),
+    root: Path | None = None,
 ) -> list[dict[str, Any]]:
     """Return the FederatedJob, and the ConfigMap with its code if it has any.
 
@@ -71,6 +73,7 @@ def new_job(
         arguments: arguments of the training program.
         spec: of a job without a source; by default, the first site's channels and labels and nothing else.
         include: patterns of further files of a training program.
+        root: the top folder of a training program's project.
 
     Raises:
         InputError: the source is missing, or is no training program or bundle.
@@ -93,13 +96,17 @@ def new_job(
         except RefusedError as error:
             raise InputError(f"{source}: {error.detail}") from error
     else:
-        model = {"script": {"configMap": config_map, "entry": source.name}}
+        model = {"script": {"configMap": config_map, "entry": source.name if root is None else ENTRY}}
         if arguments:
             model["script"]["args"] = list(arguments)
-        included = included_paths(source, include, [folder.resolve() for folder in folders.values()])
+        data = [folder.resolve() for folder in folders.values()]
+        if root is None:
+            included = included_paths(source, include, data)
+            files = program_files(source, included)
+        else:
+            included, files = project_files(source, root, include, data)
         if included:
             model["script"]["include"] = included
-        files = program_files(source, included)
     return [
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": config_map}, "data": files},
         _job(name, plain_spec({} if asks_for_cases(files) else {"format": "files"}) | {"model": model}),

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import files_left_behind, syntax_nodes
+from fedward_cli.jobs.project import ENTRY, MARKERS, entry_beside
 from fedward_protocol.plan import Script
 
 _LOCKED_MODULES = """
@@ -35,7 +36,9 @@ _DOWNLOADS = re.compile(
 def file_notes(job: JobFile) -> Iterator[str]:
     """Yield the files that the program names but that do not travel, and a path of weights with two meanings."""
     if job.script and job.path.suffix == ".py":
-        for path in files_left_behind(job.path, job.script):
+        for path in files_left_behind(entry_beside(job.path, job.script), job.script):
+            if job.script.entry == ENTRY and path in MARKERS:
+                continue
             option = f"--include {shlex.quote(path)}"
             yield f"the program names {path}, which is not part of the job; if it reads that file, add {option}"
     initial = job.job.spec.model.initial
@@ -72,6 +75,8 @@ def _missing_modules(script: Script) -> list[str]:
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
             imported.add(node.module)
     own = {path.partition("/")[0].removesuffix(".py") for path in script.paths() if path.endswith(".py")}
+    if script.entry == ENTRY:  # the program's own folder is on the import path too
+        own |= {part.removesuffix(".py") for path in script.paths() for part in path.split("/")[1:2]}
     packages = {name.partition(".")[0] for name in imported}
     return sorted(packages - own - TRAINER_MODULES - sys.stdlib_module_names)
 

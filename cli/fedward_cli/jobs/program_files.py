@@ -38,7 +38,7 @@ def included_paths(program: Path, patterns: Sequence[str], data: Collection[Path
         for file in matches:
             where = f"--include {pattern}: {file}"
             if not file.is_relative_to(root):
-                raise InputError(f"{where} is outside the program's folder; move or link it into {root}")
+                raise InputError(f"{where} is outside the program's folder; name a folder with both as --root")
             if any(file.resolve().is_relative_to(folder) for folder in data):
                 raise InputError(f"{where} is a site's data, and would reach every other site; narrow the pattern")
             path = file.relative_to(root).as_posix()
@@ -62,20 +62,21 @@ def _is_run(folder: Path) -> bool:
     return (folder / "run" / "plan.json").exists() and (folder / "logs").is_dir()
 
 
-def program_files(program: Path, included: Sequence[str] = ()) -> dict[str, str]:
+def program_files(program: Path, included: Sequence[str] = (), root: Path | None = None) -> dict[str, str]:
     """Return the program, the included files and every module that these import, by their keys in a ConfigMap.
 
-    A key has no slashes, so models/unet.py becomes models.unet.py.
+    A key has no slashes, so models/unet.py becomes models.unet.py. Paths start at `root`, or in the program's folder.
 
     Raises:
         InputError: a file cannot be read or stored, or this is no training program.
     """
     files: dict[str, str] = {}
     origins: dict[str, Path] = {}
-    pending = [*(program.parent / path for path in included), program]
+    root = root or program.parent
+    pending = [*(root / path for path in included), program]
     while pending:
         path = pending.pop()
-        key = ".".join(path.relative_to(program.parent).parts)
+        key = ".".join(path.relative_to(root).parts)
         if not re.fullmatch(r"[-._a-zA-Z0-9]+", key):
             raise InputError(f"{path}: rename it with letters, digits, hyphens and underscores only")
         if origins.setdefault(key, path) != path:
@@ -85,7 +86,7 @@ def program_files(program: Path, included: Sequence[str] = ()) -> dict[str, str]
         files[key] = _read_text(path)
         if path.suffix == ".py":
             try:
-                pending += _imported_files(_parse(files[key]), path, program.parent)
+                pending += _imported_files(_parse(files[key]), path, root)
             except SyntaxError as error:
                 raise InputError(f"{path}: line {error.lineno}: {error.msg}") from error
     if not any(re.search(r"\bfedward\b[\s\S]*\bconnect\b", text) for text in files.values()):

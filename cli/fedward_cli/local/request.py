@@ -36,6 +36,7 @@ class Request:
     test_fraction: float | None = None
     train_alone: bool = False
     targets: Sequence[str] = ()
+    root: Path | None = None
 
     def job(self, resumed: Path | None = None) -> JobFile:
         """Load the job; one without a source is automatic, unless the run in `resumed` was begun without that.
@@ -49,7 +50,7 @@ class Request:
         folders = training | external
         changes = [*self._shorthands(sorted(external)), *self.overrides]
         spec = None if self.source else sourceless_spec(resumed, self._targets())
-        job = load_job(self.source, changes, folders, self.arguments, spec=spec, include=self.include)
+        job = load_job(self.source, changes, folders, self.arguments, spec=spec, include=self.include, root=self.root)
         if self.effort is None:
             return job
         if job.job.spec.model.auto is None:

@@ -7,10 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
 from fedward_cli.report.wording import sentence
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
 REASON = "ModelUnchanged"
 _NOT_LOADED = "ModelNotLoaded"
+_LEFT_BEHIND = "ModuleLeftBehind"
 _SHOWN_ROUNDS = 5
 
 
@@ -35,9 +37,10 @@ def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = Fals
 
 
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
-    """Yield a warning for each local site that never loaded the model, or that alone returned what it received."""
-    # The tracker's image lacks this module.
+    """Yield the warnings that local sites' programs have left in their state folders."""
+    # The tracker's image lacks these modules.
     from fedward.exchange import NOT_LOADED, NOT_LOADED_WARNING, UNCHANGED, UNCHANGED_REMEDY
+    from fedward.working_folder import LEFT_BEHIND
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
     for site in sites:
@@ -46,6 +49,10 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
             yield _problem(rounds, UNCHANGED_REMEDY, site)
         if (state / NOT_LOADED).exists():
             yield Problem(reason=_NOT_LOADED, detail=NOT_LOADED_WARNING, site=site)
+        if (state / LEFT_BEHIND).exists():
+            modules = listed((state / LEFT_BEHIND).read_text().split())
+            detail = f"the program imported {modules}, which a hospital would not receive; add --root . or --include"
+            yield Problem(reason=_LEFT_BEHIND, detail=detail, site=site)
 
 
 def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:

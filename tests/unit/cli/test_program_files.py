@@ -2,13 +2,17 @@
 
 import hashlib
 import re
+import shutil
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import pytest
 
+from fedward_cli.folders.bundles import write_files
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.portability import TRAINER_MODULES
+from fedward_node.trainer.launch import create_first_model
+from fedward_protocol.tensors import read_tensors
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAM = b"import fedward\nfedward.connect({})\n"
@@ -102,3 +106,32 @@ def test_an_external_site_takes_part_without_training(save):
 def test_an_external_site_alone_is_refused_also_without_rounds(tmp_path, command):
     refusal = command("run", f"--external-site=east={tmp_path}", "--rounds=0", code=2).err
     assert "a job also needs a --site" in refusal
+
+
+PROJECT = {
+    ".project-root": "# a marker",
+    "configs/model.yaml": "nets.small",
+    "nets/__init__.py": "",
+    "nets/small.py": "SIZE = 3",
+    "notes/unused.py": "",
+    "src/beside.py": "import nets",
+    "src/train.py": """
+import importlib, os, beside, fedward, numpy
+assert os.path.exists(".project-root")
+fedward.connect({"w": numpy.ones(importlib.import_module(open("configs/model.yaml").read()).SIZE)})
+""",
+}
+
+
+def test_a_project_runs_from_what_travels(tmp_path, monkeypatch, command):
+    write_files(tmp_path / "project", PROJECT)
+    (tmp_path / "north").mkdir()
+    monkeypatch.chdir(tmp_path)
+    options = ("project/src/train.py", "--include=configs", "--site=north=north", "--save=job.yaml")
+    assert "does not contain" in command("run", *options, "--root=north", code=2).err
+    assert "warning" not in command("run", *options, "--root=project").err
+    shutil.rmtree(tmp_path / "project")
+
+    assert "notes/unused.py" not in saved().model.script.paths()
+    create_first_model(saved(), tmp_path / "first")
+    assert read_tensors(tmp_path / "first")["w"].shape == (3,)
