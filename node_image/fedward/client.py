@@ -117,6 +117,7 @@ class Federation:
         found = load_cases(self._job)
         self.skipped_cases = found.skipped
         self.set_aside_cases = found.set_aside
+        self.traits = found.traits
         self._count(Split(**{name: [case.patient for case in own] for name, own in found.by_split.items()}))
         return Split(**found.by_split)
 
@@ -156,7 +157,7 @@ class Federation:
         if self._job.plan["data"].get("testFraction") and self.test_cases is None and not is_external(self._job):
             detail = (
                 "the job sets data.testFraction, but the program keeps no test cases; divide its cases with "
-                "federation.split(), and call task.submit_test() if task.tests"
+                "federation.cases() or split(), and call task.submit_test() if task.tests"
             )
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         if not self._is_connected:

@@ -31,7 +31,9 @@ def in_rounds(example, build, data, shift=0.0):
     """Train as a program that restarts before every round, and once more just before it submits."""
     forget_state()
     torch.manual_seed(0)
-    for task in fedward.connect(build()):
+    federation = fedward.connect(build())
+    federation.test_cases = 0
+    for task in federation:
         for _ in range(2):
             model = build()
             task.load(model)

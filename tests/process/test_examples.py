@@ -88,7 +88,8 @@ def test_an_own_network_learns_at_hospitals_with_other_layouts_and_label_numbers
     write_site(tmp_path / "data/south", "imagesTr/{}_0000.png", "labelsTr/{}.png", {"liver": 6, "spleen": 1}, 1)
     (federate,) = header_commands("own_network/train.py")
     run(federate, tmp_path, "--out=out")
-    assert [site.metrics["dice"] > 0.9 for site in read_result(tmp_path / "out").sites] == [True, True]
+    scores = [site.metrics["dice"] for site in read_result(tmp_path / "out").sites]
+    assert [dice.sum / dice.count > 0.9 for dice in scores] == [True, True]
     assert "own-network" in run("fedward audit patient P105 --from out --only north", tmp_path)
 
 

@@ -15,6 +15,7 @@ from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.regions import check_labels, region_codes, undrawn_regions
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -23,11 +24,12 @@ from fedward_protocol.tasks import task_of_job
 
 @dataclass(frozen=True, slots=True)
 class SiteCases:
-    """The cases by split, and the numbers of those that are unusable or set aside."""
+    """The cases by split, the numbers of those that are unusable or set aside, and the codes that qualify scores."""
 
     by_split: dict[str, list[Case]]
     skipped: int
     set_aside: int
+    traits: tuple[str, ...]
 
 
 def load_cases(job: Job) -> SiteCases:
@@ -48,10 +50,12 @@ def load_cases(job: Job) -> SiteCases:
     classes = job.classes
     read = partial(_read, selection, job.labels)
     by_split: dict[str, list[Case]] = {"training": [], "validation": [], "test": []}
-    for each in (listed for split in splits for listed in split.listed):
+    listed = [each for split in splits for each in split.listed]
+    for each in listed:
         positions = {target: classes[target].index(name) for target, name in each.case.classes.items()}
         by_split[each.split].append(Case(each.case.name, each.patient, positions, partial(read, each)))
-    return SiteCases(by_split, sum(each.skipped for each in splits), sum(each.set_aside for each in splits))
+    skipped = sum(each.skipped for each in splits)
+    return SiteCases(by_split, skipped, sum(each.set_aside for each in splits), traits_of(listed, plan.data))
 
 
 def _split(root: Path, selection: Selection) -> Split[bool]:

@@ -91,13 +91,12 @@ class Data(Frozen):
                 description="Regular expression whose first group is the patient in a case's name; all cases of a "
                 "patient stay in the same split",
             ),
-            AppliesTo(bundles=False),
         ]
         | None
     ) = None
-    validation_fraction: Annotated[
-        float, Field(gt=0, lt=1, description="Share of patients held out at each site"), AppliesTo(bundles=False)
-    ] = 0.2
+    validation_fraction: Annotated[float, Field(gt=0, lt=1, description="Share of patients held out at each site")] = (
+        0.2
+    )
     test_fraction: (
         Annotated[
             float,

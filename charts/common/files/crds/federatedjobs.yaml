@@ -272,11 +272,11 @@ spec:
                   patientPattern:
                     type: string
                     description: Regular expression whose first group is the patient in a case's name; all cases of a patient
-                      stay in the same split. Bundles ignore it
+                      stay in the same split
                     maxLength: 256
                   validationFraction:
                     type: number
-                    description: 'Share of patients held out at each site. Bundles ignore it. Default: 0.2'
+                    description: 'Share of patients held out at each site. Default: 0.2'
                     minimum: 0
                     exclusiveMinimum: true
                     maximum: 1

@@ -7,6 +7,7 @@ import pytest
 from tests.unit.cli.importing.exports import LIVER, write_study
 from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 from tests.unit.node.trainer.brats_folders import a_plan
+from tests.unit.node.trainer.own_programs import bundle_lists, federation_at
 from typer.testing import CliRunner
 
 from fedward_cli.data.check import check_folders
@@ -108,6 +109,25 @@ def classification(root):
     return {split: {each.case.name for each in getattr(cases, split)} for split in EXPECTED}
 
 
+def names_of(files):
+    return {name for name in CASES for file in files if str(file).endswith(f"{name}.nii.gz")}
+
+
+def program_cases(root):
+    cases = federation_at(root, modalities=["mr"], regions={"liver": ["liver"]}).cases()
+    return {split: {case.name for case in getattr(cases, split)} for split in EXPECTED}
+
+
+def program_split(root):
+    files = sorted(root.glob("images/*"))
+    divided = federation_at(root).split(files, patients=range(len(files)))
+    return {split: names_of(getattr(divided, split)) for split in EXPECTED}
+
+
+def bundle(root):
+    return dict(zip(WITHOUT_TEST, map(names_of, bundle_lists(root)), strict=True))
+
+
 WITHOUT_TEST = ("training", "validation")
 PATHS = {
     declarations: tuple(EXPECTED),
@@ -116,6 +136,9 @@ PATHS = {
     data_split: WITHOUT_TEST,
     segmentation: tuple(EXPECTED),
     classification: tuple(EXPECTED),
+    program_cases: tuple(EXPECTED),
+    program_split: tuple(EXPECTED),
+    bundle: WITHOUT_TEST,
 }
 """Each path returns the names of its cases by split, and is listed with the splits that it has."""
 

@@ -4,19 +4,15 @@ import itertools
 import json
 import os
 import pickle
-import sys
 
 import numpy as np
 import pytest
 from PIL import Image
-from tests.unit.node.factories import SITE, make_plan
+from tests.unit.node.trainer.own_programs import bundle_lists, federation_at
 
-from fedward import Federation, Job
-from fedward.splits import _enrolment
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import write_file
-from fedward_protocol.plan import Data, Model, Script
 from fedward_protocol.reasons import RefusedError
 
 KEY = b"k" * 32
@@ -56,21 +52,6 @@ def cohort(data, tmp_path, monkeypatch):
     write_file(folder.key, KEY)
     monkeypatch.setenv(VARIABLE, str(folder.path))
     return folder
-
-
-def job_at(root, **fields):
-    """Return the job of a program that has just started."""
-    _enrolment.cache_clear()
-    regions = {"spleen": ["spleen"], "liver": ["liver"]}
-    data = Data(**{"dataset": "a", "modalities": ["image"], "regions": regions, "test_fraction": 0.2} | fields)
-    plan = make_plan().model_copy(update={"model": Model(script=Script()), "data": data})
-    return Job(plan.model_dump(mode="json", by_alias=True), SITE, (root,), root.parent, socket="unused")
-
-
-def federation_at(root, **fields):
-    federation = Federation(job_at(root, **fields), 0, 0, 0)
-    federation._socket.close()
-    return federation
 
 
 def names_in(split):
@@ -173,35 +154,6 @@ def test_classes_have_the_jobs_order(data):
     assert names_in(cases) == EXPECTED
     assert [case.classes for case in cases.test] == [{"diagnosis": 1}, {"diagnosis": 0}]
     assert cases.test[0].read().masks.shape == (0, 16, 16, 1)
-
-
-def bundle_lists(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", held_out=4):
-    """Return the training and the validation cases of a bundle that holds out its last ones."""
-    from fedward_node.trainer.programs.bundle import Bundle
-
-    engine = {"device": "cpu", "network": "@network"}
-    config = {
-        "imports": ["$import glob"],
-        "dataset_dir": ".",
-        "cases": f"$[{{'image': each}} for each in {cases}]",
-        "network": {"_target_": "torch.nn.Identity"},
-        "first": f"$@cases[:-{held_out}]",
-        "train": {
-            "dataset": {"_target_": "Dataset", "data": "@first"},
-            "loader": {"_target_": "DataLoader", "dataset": "@train#dataset"},
-        },
-        "loader": {"_target_": "DataLoader", "dataset": {"_target_": "Dataset", "data": f"$@cases[-{held_out}:]"}},
-        "trainer": {"_target_": "SupervisedTrainer", "train_data_loader": "@train#loader", **engine}
-        | {"max_epochs": 1, "optimizer": None, "loss_function": None},
-        "evaluator": {"_target_": "SupervisedEvaluator", "val_data_loader": "@loader", **engine},
-        "initialize": ["$@trainer.logger.debug('a statement that builds the data set')"],
-    }
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(root.parent)
-        patch.setattr(sys, "path", [*sys.path])
-        bundle = Bundle({"train.json": json.dumps(config)}, root.parent / "bundle")
-        bundle.open(root, 1, job_at(root, test_fraction=None))
-    return [[case["image"] for case in each.data_loader.dataset.data] for each in (bundle.trainer, bundle.evaluator)]
 
 
 def bundle_names(root, **options):
