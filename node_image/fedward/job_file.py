@@ -56,14 +56,14 @@ class Job:
     def labels(self) -> dict[str, int]:
         """The regions to segment in alphabetical order, numbered from 1 unless the job has `data.labelValues`."""
         data = Data.model_validate(self.plan["data"])
-        names = () if data.targets else data.region_names
+        names = () if self.classes else data.region_names
         values = {each.region: each.value for each in data.label_values or ()}
         return {name: values.get(name, 0) if values else number for number, name in enumerate(names, start=1)}
 
     @property
     def classes(self) -> dict[str, tuple[str, ...]]:
         """The classes of each target in `data.targets`. A job that segments has none."""
-        return Data.model_validate(self.plan["data"]).wanted_classes or {}
+        return dict(Data.model_validate(self.plan["data"]).wanted_classes or ())
 
     def write(self, path: Path) -> None:
         """Write the job file."""

@@ -9,9 +9,9 @@ from fedward_autoconfig.channels import choose_modalities
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.job import Configuration
 from fedward_autoconfig.pool import pool_sites
-from fedward_autoconfig.regions import choose_regions
-from fedward_autoconfig.targets import choose_classes
+from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.tasks import task_of_job
 
 _FIELDS = ("modalities", "regions", "targets")
 
@@ -25,10 +25,7 @@ def configure_program(statistics: Mapping[str, Statistics], given: Mapping[str, 
     draft = Draft(given, "quick")
     pool = pool_sites(statistics)
     choose_modalities(draft, pool, may_lack=bool(draft.get("training.channelDropout")))
-    if draft.get("data.targets"):
-        choose_classes(draft, pool)
-    else:
-        choose_regions(draft, pool)
+    rules_of(task_of_job(None, has_targets=bool(draft.get("data.targets")))).choose_labels(draft, pool)
     data = given["data"] | {name: value for name, value in draft.spec["data"].items() if name in _FIELDS}
     chosen = tuple(each for each in draft.choices if each.field.removeprefix("data.").startswith(_FIELDS))
     return Configuration({**given, "data": data}, chosen)

@@ -11,6 +11,7 @@ from fedward_autoconfig.classification_checks import classification_conflicts, i
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.earlier import EarlierModel
 from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.regions import choose_regions
 from fedward_autoconfig.segmentation import (
     configure_segmentation,
     inherit_regions,
@@ -18,6 +19,7 @@ from fedward_autoconfig.segmentation import (
     segmentation_conflicts,
 )
 from fedward_autoconfig.settings import Settings
+from fedward_autoconfig.targets import choose_classes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 from fedward_protocol.tasks import BuiltInTask, TaskName
@@ -35,6 +37,7 @@ class TaskRules:
         inherit: takes what only this task needs from `model.initial`, and returns whether the job has the same regions.
             Channels, targets, network and patch are taken for every task.
         contradictions: yields warnings about settings of only this task that differ from those of `model.initial`.
+        choose_labels: completes only the regions or classes, for a training program that calls `federation.cases()`.
     """
 
     configure: Callable[[Draft, Pool, float], None]
@@ -42,6 +45,7 @@ class TaskRules:
     cautions: Callable[[Plan, Sequence[Statistics]], Iterable[str]] = lambda *_: ()
     inherit: Callable[[Draft, EarlierModel, Sequence[Statistics]], bool] = lambda *_: False
     contradictions: Callable[[Plan, EarlierModel, Capabilities], Iterable[str]] = lambda *_: ()
+    choose_labels: Callable[[Draft, Pool], object] = lambda *_: None
 
 
 _ROWS: Mapping[TaskName, TaskRules] = {
@@ -50,12 +54,14 @@ _ROWS: Mapping[TaskName, TaskRules] = {
         conflicts=segmentation_conflicts,
         cautions=segmentation_cautions,
         inherit=inherit_regions,
+        choose_labels=choose_regions,
     ),
     "classification": TaskRules(
         configure=configure_classification,
         conflicts=classification_conflicts,
         inherit=inherit_classifier,
         contradictions=other_thresholds,
+        choose_labels=choose_classes,
     ),
 }
 

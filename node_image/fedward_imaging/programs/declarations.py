@@ -38,7 +38,8 @@ def read_declarations(root: Path, data: Data) -> Declarations:
 
 def _open(root: Path, data: Data) -> Dataset | None:
     # The job's targets may show which table has the labels, or may mean something only to the program.
-    for targets in [data.wanted_classes, None] if data.targets else [None]:
+    wanted = data.wanted_classes
+    for targets in [wanted, None] if wanted else [None]:
         try:
             return open_dataset(root, Selection(data, targets=targets))
         except RefusedError as refused:
