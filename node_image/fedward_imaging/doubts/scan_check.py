@@ -30,10 +30,12 @@ class ScanCheck:
     Attributes:
         ratio: returns a scan's distance from the training scans, divided by its limit; None if it cannot be checked.
         gaps: what the user must be told, because the check is missing or weaker than usual.
+        warnings: about the profile itself.
     """
 
     ratio: Callable[[Any], float] | None
     gaps: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
     @classmethod
     def impossible(cls, cause: str) -> ScanCheck:
@@ -44,7 +46,7 @@ class ScanCheck:
     def of_profiles(cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path) -> ScanCheck:
         """Return the check of a network. It takes a scan as `ScanFeatures` does."""
         check = cls._of_scan_profile(profiles, plan, weights)
-        return cls(check.ratio, (*check.gaps, f"warning: {COVARIANCE_WARNING}")) if has_covariance(profiles) else check
+        return cls(check.ratio, check.gaps, (COVARIANCE_WARNING,)) if has_covariance(profiles) else check
 
     @classmethod
     def _of_scan_profile(cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path) -> ScanCheck:

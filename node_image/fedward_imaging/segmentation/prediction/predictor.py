@@ -87,6 +87,7 @@ class Predictor:
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
+        warnings: about the model itself.
         assumptions: what had to be assumed about the scans so far.
 
     Raises:
@@ -106,6 +107,7 @@ class Predictor:
         self._painted = [(regions.index(label.region), label) for label in label_values]
         self._limits = limits_of(self._network, plan)
         self._check = ScanCheck.of_profiles(read_profiles(self._network), plan, weights)
+        self.warnings = self._check.warnings
         self.gaps = self._check.gaps
         if others := [label.region for label in label_values if label.region not in self._limits.confidence]:
             self.gaps += (
