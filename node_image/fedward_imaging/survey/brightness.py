@@ -52,6 +52,6 @@ def compare_patterns(patterns: Mapping[str, Sequence[float]]) -> list[Difference
         return []
     pairs = listed((" and ".join(pair) for pair in opposite), separator="; ")
     message = f"the pictures of one site look like negatives of another's, bright where those are dark: {pairs}"
-    remedy = "Look at them with fedward data check --html. If so, export them again, with MONOCHROME1 inverted."
+    remedy = "Look at them on the page of fedward data check --html. If so, export them with MONOCHROME1 inverted."
     involved = tuple(site for site in sites if any(site in pair for pair in opposite))
     return [Difference(NoticeCode.INTENSITIES_DIFFER, involved, message, remedy)]

@@ -26,7 +26,7 @@ _RELIABLE_CONTRAST = 0.4
 _FAINT_CONTRAST = 0.15
 _LEAST_HOUNSFIELD = 150
 """A contrast agent changes most organs by less."""
-_LOOK = "Look at these cases with fedward data check --html."
+_LOOK = "Look at these cases on the page of fedward data check --html."
 _DECLARE_SKIPPED = 'If only some slices were drawn, add this line to dataset.json: "emptySlices": "undrawn"'
 _DRAW_ALL_LABELS = "These slices have another label, so they count as drawn. Draw all labels on the same slices."
 

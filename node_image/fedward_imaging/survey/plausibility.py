@@ -132,7 +132,7 @@ def _coverage(cases: _Cases) -> Iterator[Notice]:
     )
     is_outlier = [row.any() for row in (shares > _MOST) & (shares > _FAR_MORE * usual)]
     message = f"a label covers most of the scan, and over {_FAR_MORE} times its usual share"
-    remedy = "Look at these masks with fedward data check --html; they may be inverted, or belong to another label."
+    remedy = "Look at these masks on the page of fedward data check --html; they may be inverted, or of another label."
     yield from _about(list(compress(cases, is_outlier)), NoticeCode.LABEL_COVERS_MOST, message, remedy)
 
 
@@ -183,7 +183,7 @@ def _sides(labels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
         if 2 * wrong > len(present):
             swapped.append(case)
     message = "by the header, labels named left lie on the patient's right, and the reverse"
-    remedy = "Look at the scans with fedward data check --html; correct the header's orientation or the labels."
+    remedy = "Look at the scans on the page of fedward data check --html; correct their orientation or the labels."
     yield from _about(swapped, NoticeCode.SIDES_SWAPPED, message, remedy)
 
 

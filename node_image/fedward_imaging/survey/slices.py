@@ -47,7 +47,7 @@ def draw_slices(scan: Scan, channel: int | Sequence[int], colours: Mapping[str, 
         labels = np.moveaxis(scan.labels, axis, 0)[position]
         present = set(np.unique(labels).tolist())
         shown = tuple(name for name in colours if not present.isdisjoint(scan.legend.get(name, ())))
-        outlines = [Outline(np.isin(labels, list(scan.legend[name])), colours[name], width=2) for name in shown]
+        outlines = [Outline(np.isin(labels, list(scan.legend[name])), colours[name]) for name in shown]
         picture = draw(as_pixels(planes), outlines, np.delete(spacing, axis).tolist(), is_2d=is_flat, edge=EDGE)
         slices.append(Slice(picture, plane, shown))
     return slices
