@@ -1,7 +1,8 @@
 # The job of `make demo`: four hospitals train one model on synthetic MRI of brain tumours.
 #
 #   fedward phantom --realistic data/synthetic-mri
-#   fedward run examples/demo.yaml --site north=data/synthetic-mri/north --site west=data/synthetic-mri/west
+#   fedward run examples/demo.yaml --site north=data/synthetic-mri/north --site south=data/synthetic-mri/south \
+#     --site east=data/synthetic-mri/east --site west=data/synthetic-mri/west
 apiVersion: fedward.io/v1alpha1
 kind: FederatedJob
 metadata:
@@ -13,7 +14,8 @@ spec:
   data:
     dataset: gliomas
     testFraction: 0.2         # scores the test patients, whom these hospitals list in split.json
-  sites: {}                   # all hospitals
+  sites:
+    names: [north, south, east, west]
   waitForRepair: true         # a failed hospital pauses the job instead of ending it
   evaluation:
     trainAlone: true          # each hospital also trains a model of its own, for comparison
