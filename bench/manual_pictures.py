@@ -5,9 +5,8 @@ It needs `chromium`. All scans are synthetic, because the repository must contai
 
 from __future__ import annotations
 
+import base64
 import json
-import os
-import subprocess
 import tempfile
 from pathlib import Path
 
@@ -16,7 +15,7 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.patches import FancyBboxPatch
-from PIL import Image
+from tests.browser import open_tab
 
 from fedward_cli.data.phantom_heads import HOSPITALS, NEW
 
@@ -94,19 +93,15 @@ def _arrow(axes: Axes, start: tuple[float, float], end: tuple[float, float]) -> 
     axes.annotate("", end, start, arrowprops={"arrowstyle": "-|>", "color": BLUE, "linewidth": 1.5})
 
 
-def photograph(page: Path, out: Path) -> None:
-    """Save the first screen of an HTML page."""
-    with tempfile.TemporaryDirectory() as folder:
-        screenshot = Path(folder, "page.png")
-        browser = ["chromium", "--headless", "--disable-background-networking", f"--user-data-dir={folder}"]
-        if os.geteuid() == 0:
-            browser.append("--no-sandbox")  # Chromium has no sandbox for root
-        view = ["--hide-scrollbars", "--window-size={},{}".format(*WINDOW), f"--screenshot={screenshot}"]
-        subprocess.run([*browser, *view, page.resolve(strict=True).as_uri()], check=True, capture_output=True)
-        Image.open(screenshot).save(out, quality=QUALITY)
+def photograph_pages(out: Path) -> None:
+    """Save the first screen of each page in a folder."""
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile, open_tab(profile) as tab:
+        for name, page in PAGES.items():
+            tab.open(page.resolve(strict=True), WINDOW)
+            screenshot = tab.call("Page.captureScreenshot", format="webp", quality=QUALITY)
+            (out / f"{name}.webp").write_bytes(base64.b64decode(screenshot["data"]))
 
 
 if __name__ == "__main__":
     draw_overview(PICTURES / "overview.webp")
-    for name, html in PAGES.items():
-        photograph(html, PICTURES / f"{name}.webp")
+    photograph_pages(PICTURES)
