@@ -18,6 +18,7 @@ VERSIONS = {
     "0.2.0": "e22cf7d8",
     "0.3.0": "467c1fa3",
     "0.4.0": "0a8502be",
+    "0.5.0": "94b1868a",
 }
 """The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())

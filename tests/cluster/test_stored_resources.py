@@ -168,6 +168,8 @@ def documents_of(version):
     if version in releases.since("0.4.0"):
         job = changed(job, {"spec.evaluation": NOISY_SUBGROUPS, "spec.data.testFraction": 0.2})
         policy = changed(policy, {"spec.privacy.evaluation": {"maxEpsilon": 8, "subgroups": ["sex"]}})
+    if version in releases.since("0.5.0"):
+        job = changed(job, {"spec.training.predictionChecks": False, "spec.training.fitWindows": True})
     return job, policy, PART
 
 

@@ -28,7 +28,9 @@ from fedward_cli.study.pages import as_text
 from fedward_cli.study.review import review
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_imaging.training.pretrained import VARIABLE
+from fedward_operator.api.policy import Privacy
 from fedward_operator.hub.planning import UnresolvableError
+from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tensors import read_tensors
@@ -169,3 +171,24 @@ def test_the_review_lists_the_profiles_of_exactly_the_jobs_that_send_them(given,
 def test_a_private_job_that_asks_for_profiles_is_refused():
     with pytest.raises(UnresolvableError, match=r"training\.predictionChecks"):
         planned(PICTURES, training=PRIVATE | {"predictionChecks": True})
+
+
+@pytest.mark.parametrize(("version", "is_coarse"), [("0.5.0", False), ("0.6.0", True)])
+def test_a_job_that_asks_for_profiles_runs_at_a_site_of_0_5_with_a_warning(version, is_coarse):
+    plan, warnings = planned(PICTURES, versions=[version], training={"predictionChecks": True})
+    assert (b"coarseProfile" in plan.canonical()) == is_coarse
+    assert any("whose scans" in each for each in warnings) != is_coarse
+
+
+@pytest.mark.parametrize(
+    ("allows", "asks", "reasons"), [(None, True, []), (False, False, []), (False, True, ["ProfilesNotAllowed"])]
+)
+def test_a_policy_can_refuse_profiles(allows, asks, reasons):
+    plan, _ = planned(PICTURES, training={"predictionChecks": asks})
+    assert [each.reason for each in violates_privacy(plan, Privacy(allow_profiles=allows))] == reasons
+
+
+def test_a_trainer_sends_no_scan_profile_under_a_plan_of_0_5(study, tmp_path):
+    plan = study.plan.model_copy(update={"training": study.plan.training.model_copy(update={"coarse_profile": None})})
+    agent.run(plan, study.data, agent.create_model(plan, tmp_path), tmp_path / "s", [{"steps": 1}])
+    assert np.array_equal(read_tensors(tmp_path / "s/1.safetensors")["scan_profile"], np.zeros(27_264))
