@@ -94,7 +94,8 @@ def _without_bundling(found: Arrays, own: Arrays) -> Arrays:
     if not is_linear_head:
         return found
     solver = {name: values for name, values in own.items() if name.startswith(SOLVER)}
-    return solver | {name: values for name, values in found.items() if name.startswith(HEAD_TENSORS)}
+    # An earlier solver's gradients would show this job's sites whose scans it has used.
+    return {name: values for name, values in found.items() if name.startswith(HEAD_TENSORS)} | solver
 
 
 def _other_channels(own: Arrays, found: Arrays) -> list[str]:

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from pathlib import Path
 
+from fedward_imaging.classification.head import GRADIENT
 from fedward_imaging.doubts.profile import coarsened
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
+from fedward_protocol.prediction_checks import COVARIANCE_WARNING
 from fedward_protocol.profiles import PROFILES, SCAN_PROFILE, VALIDATION_PROFILE
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.tensors import TensorFile, has_covariance, read_tensors, write_tensors
+from fedward_protocol.tensors import Layout, TensorFile, has_covariance, read_tensors, write_tensors
+
+_SOLVER_WARNING = (
+    "outside its bundle, model.safetensors has the solver's gradients, with which anyone who has a scan can tell "
+    "whether it was used for training; pass on only the bundle, or the copy of `fedward models strip MODEL --out COPY`"
+)
 
 
 def carries_covariance(weights: Path) -> bool:
@@ -18,6 +26,16 @@ def carries_covariance(weights: Path) -> bool:
     except (OSError, RefusedError):
         return False
     return model.layout.has_room_for_covariance and has_covariance(model.tensors())
+
+
+def disclosure_warning(weights: Path) -> str | None:
+    """Return a warning if a file has anything that `strip_weights` removes."""
+    if carries_covariance(weights):
+        return COVARIANCE_WARNING
+    try:
+        return _SOLVER_WARNING if _has_solver(Layout.read(weights).offsets) else None
+    except (OSError, RefusedError):
+        return None
 
 
 def strip_weights(source: Path, target: Path) -> list[str]:
@@ -33,9 +51,13 @@ def strip_weights(source: Path, target: Path) -> list[str]:
         if VALIDATION_PROFILE in tensors:
             tensors[VALIDATION_PROFILE][0] = 0  # these distances were measured with the covariance
         removed.append("the covariance of the training scans")
-    is_linear_head = all(name.startswith((*HEAD_TENSORS, *PROFILES)) for name in tensors)
-    if is_linear_head and any(name.startswith(SOLVER) for name in tensors):
+    if _has_solver(tensors):
         tensors = {name: values for name, values in tensors.items() if not name.startswith(SOLVER)}
         removed.append("the solver's gradients")
     write_tensors(target, tensors)
     return removed
+
+
+def _has_solver(names: Collection[str]) -> bool:
+    is_linear_head = all(name.startswith((*HEAD_TENSORS, *PROFILES)) for name in names)
+    return is_linear_head and GRADIENT in names

@@ -9,11 +9,10 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedward_cli.folders.site_copy import SITE_MODEL, read_plan
-from fedward_cli.folders.stripping import carries_covariance
+from fedward_cli.folders.stripping import disclosure_warning
 from fedward_protocol.classifier import show_target
 from fedward_protocol.kept_models import CASES, LABELS_PAGE, LOCAL, MODEL, SCORES, Receipt, Scores
 from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.prediction_checks import COVARIANCE_WARNING
 
 _SHOWN_METRICS = 4
 
@@ -29,8 +28,8 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
         yield f"{folder / CASES} has the scores of single cases; it names them, so keep it in the hospital"
     if (folder / LABELS_PAGE).exists():
         yield f"{folder / LABELS_PAGE} shows the most doubtful labels; it has scans, so keep it in the hospital too"
-    if carries_covariance(folder / MODEL):
-        yield f"warning: {COVARIANCE_WARNING}"
+    if warning := disclosure_warning(folder / MODEL):
+        yield f"warning: {warning}"
     local = receipt.files.get(LOCAL)
     if receipt.needs_local and local is None:
         return

@@ -8,11 +8,11 @@ from pathlib import Path
 from fedward_autoconfig.draft import show_names
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.stripping import carries_covariance
+from fedward_cli.folders.stripping import disclosure_warning
 from fedward_cli.records import Result
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE, Limits, first_rows
-from fedward_protocol.prediction_checks import COVARIANCE_WARNING, POOR_DICE
+from fedward_protocol.prediction_checks import POOR_DICE
 from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.scores.region_metrics import DOUBTS
@@ -20,7 +20,9 @@ from fedward_protocol.tensors import TensorFile
 
 
 def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> Iterator[str]:
-    """Yield the section's sentences; none for a job without `training.predictionChecks`."""
+    """Yield the section's sentences. A job without `training.predictionChecks` has at most a warning."""
+    if warning := disclosure_warning(Folder(out).model):
+        yield f"Warning: {warning}."
     limits = _limits(Folder(out), result)
     if limits is None:
         return
@@ -41,8 +43,6 @@ def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> It
         "For this, the model carries statistics of the sites' scans. "
         "Someone who has both the model and a scan may be able to tell whether that scan was used for training."
     )
-    if carries_covariance(Folder(out).model):
-        yield f"Warning: {COVARIANCE_WARNING}."
 
 
 def _limits(folder: Folder, result: Result) -> Limits | None:

@@ -193,7 +193,7 @@ def _times(count: int) -> str:
 
 def _profiles(plan: Plan) -> str:
     if plan.training.penalties:  # a linear head is fitted with them
-        return "exact means and variances of their features, which can show who took part"
+        return "exact means, variances and gradients of their features, which can show who took part"
     if plan.training.coarse_profile:
         return f"rounded means of {FEWEST_PROFILED_PATIENTS} or more patients, which can still hint at who took part"
     return "the model's mean confidence and, while your site has version 0.5, a covariance that shows who took part"

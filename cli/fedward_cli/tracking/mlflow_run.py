@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import re
 import ssl
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from importlib.metadata import version
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from mlflow import MlflowClient
@@ -18,6 +20,7 @@ from requests import RequestException, Timeout
 from requests.exceptions import SSLError
 
 from fedward_cli.folders.run import Folder, plan_fields
+from fedward_cli.folders.stripping import disclosure_warning, strip_weights
 from fedward_cli.records import REPORT, RESULT, Result, read_closed, read_result, read_rounds
 from fedward_cli.tracking.points import Point, delivered_points, points_of
 from fedward_protocol.plan import Plan
@@ -153,9 +156,15 @@ class RunLogger:
                 f"keeps artifacts at a path of its own machine ({run.info.artifact_uri}): start it with "
                 "--serve-artifacts, and log to an experiment that is made after that"
             )
-        for path in (self._folder.plan, self._folder.model):
-            if path.exists():
-                self._client.log_artifact(run_id, str(path))
+        if self._folder.plan.exists():
+            self._client.log_artifact(run_id, str(self._folder.plan))
+        if disclosure_warning(self._folder.model):
+            with tempfile.TemporaryDirectory(dir=self._folder.out) as scratch:
+                stripped = Path(scratch, self._folder.model.name)
+                strip_weights(self._folder.model, stripped)
+                self._client.log_artifact(run_id, str(stripped))
+        elif self._folder.model.exists():
+            self._client.log_artifact(run_id, str(self._folder.model))
         if (report := self._folder.out / REPORT).exists():
             self._client.log_text(run_id, _without_scans(report.read_text(encoding="utf-8")), REPORT)
 
