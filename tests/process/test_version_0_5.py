@@ -15,7 +15,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_result
 from fedward_cli.report.label_check import write_page
 from fedward_node.gateway.audit import read_records, verify
-from fedward_protocol.kept_models import LABELS
+from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tensors import read_tensors
 
@@ -82,7 +82,7 @@ def test_the_model_warns_of_its_covariance_and_a_stripped_copy_predicts_the_same
 
 def test_the_check_of_labels_is_shown(root, tmp_path):
     folder = Folder(root / "out")
-    page = write_page(folder.trainer("north") / LABELS, folder.read_plan(), "north", tmp_path)
+    page = write_page(findings_path(folder.trainer("north")), folder.read_plan(), "north", tmp_path)
     assert "lesions" in page.read_text()
     assert read_result(folder.out).sites[0].label_check is not None
 
@@ -98,6 +98,6 @@ def test_the_run_keeps_its_erasure_and_takes_more_rounds_without_the_covariance(
 
     assert verify(folder.audit("north"), logged.head).is_intact
     updates = [each for each in read_records(folder.audit("north")) if each["event"] == "update"]
-    assert [each["filters"] for each in updates] == [[], [], ["exclude"]]
+    assert [each["facts"]["filters"] for each in updates] == [[], [], ["exclude"]]
     assert profile_values(max(folder.aggregator.glob("models/0000?.safetensors"))) == 0
     assert profile_values(folder.bundle / "models/model.safetensors") <= 468

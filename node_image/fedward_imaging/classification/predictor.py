@@ -92,7 +92,7 @@ class Predictor:
             own = _fitting(tensors, {name: tuple(each.shape) for name, each in network.state_dict().items()})
             network.load_state_dict({name: torch.from_numpy(values) for name, values in own.items()})
             self._logits = lambda pictures: self._device.run(network, partial(network_logits, network, pictures))
-            self._check = ScanCheck.of_profiles(own, plan, weights)
+            self._check = ScanCheck.of_profiles(own, plan, weights, warn)
         self.warnings = self._check.warnings
         self.gaps = self._check.gaps
 

@@ -43,13 +43,12 @@ class ScanCheck:
         return cls(None, (f"not checked: whether the scans are of the kind that trained the model, because {cause}",))
 
     @classmethod
-    def of_profiles(cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path) -> ScanCheck:
+    def of_profiles(
+        cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path, warn: Callable[[str], None] | None = None
+    ) -> ScanCheck:
         """Return the check of a network. It takes a scan as `ScanFeatures` does."""
-        check = cls._of_scan_profile(profiles, plan, weights)
-        return cls(check.ratio, check.gaps, (COVARIANCE_WARNING,)) if has_covariance(profiles) else check
-
-    @classmethod
-    def _of_scan_profile(cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path) -> ScanCheck:
+        if warn and has_covariance(profiles):
+            warn(COVARIANCE_WARNING)
         is_copy = not (plan.training.coarse_profile or has_covariance(profiles))
         profile = Profile.read(profiles.get(SCAN_PROFILE))
         limit = _LIMIT_OF_COPIES if is_copy else Limits.read(profiles.get(VALIDATION_PROFILE)).distance

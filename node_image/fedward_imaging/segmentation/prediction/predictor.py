@@ -83,7 +83,7 @@ class Predictor:
         plan: the job that trained it.
         weights: a safetensors file.
         label_values: the regions to write, in painting order.
-        warn: receives the reason why a GPU is not used.
+        warn: receives the reason why a GPU is not used, and the warning about a covariance of version 0.5.
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
@@ -106,7 +106,7 @@ class Predictor:
         regions = region_names(plan.data)
         self._painted = [(regions.index(label.region), label) for label in label_values]
         self._limits = limits_of(self._network, plan)
-        self._check = ScanCheck.of_profiles(read_profiles(self._network), plan, weights)
+        self._check = ScanCheck.of_profiles(read_profiles(self._network), plan, weights, warn)
         self.warnings = self._check.warnings
         self.gaps = self._check.gaps
         if others := [label.region for label in label_values if label.region not in self._limits.confidence]:
