@@ -138,6 +138,7 @@ def _result(split: SplitScores, result: Result) -> Iterator[str]:
     yield from (f"  {line}" for line in _first_rows(Table(["", "", ""], rows))[1:])
     if gains := split.gains():
         yield _gain(split, gains[0])
+        yield "  Alone, each site took as many steps as it did here; more could narrow a gain."
 
 
 def _by_label(split: SplitScores, result: Result) -> str:
