@@ -22,6 +22,11 @@ def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
     return has_noisy_filter or plan.training.differential_privacy is not None or plan.evaluation.noise is not None
 
 
+def checks_labels(plan: Plan) -> bool:
+    """Return whether a built-in task checks labels. A probe's pass over whole volumes would outlast its training."""
+    return not plan.model.is_probe or len(plan.training.patch) == 2
+
+
 def sample_round(plan: Plan) -> int:
     """Return the round whose model is compared with a sample of the cases. The hub has the result a round later."""
     return _validated_by(plan, min(plan.rounds.count // 3 - 1, _in_own_rounds(plan, _LATEST_SAMPLE)))

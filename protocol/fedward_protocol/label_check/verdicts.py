@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from statistics import fmean, median
 
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
-from fedward_protocol.label_check.schedule import is_private
+from fedward_protocol.label_check.schedule import checks_labels, is_private
 from fedward_protocol.plan import Plan
 
 WIDER = "MasksWider"
@@ -103,6 +103,8 @@ def not_reported(plan: Plan) -> Verdict:
     )
     if is_private(plan):
         why = "In a job with noise for privacy, the result stays at the hospital; ask it to look at labels.html."
+    if not checks_labels(plan):
+        why = "With this network, the labels of volumes are not checked."
     return Verdict(NOT_REPORTED, f"No check of the labels was reported. {why}")
 
 

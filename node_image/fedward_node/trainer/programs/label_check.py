@@ -17,7 +17,7 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.label_check.findings import Findings, read_findings
-from fedward_protocol.label_check.schedule import complete_round, sample_round
+from fedward_protocol.label_check.schedule import checks_labels, complete_round, sample_round
 from fedward_protocol.label_check.verdicts import describe_cause
 from fedward_protocol.plan import Plan, seed_of
 
@@ -57,7 +57,7 @@ class LabelCheck:
         model_round = task.round - 1 if task.trains else task.round
         is_complete = not task.trains or model_round >= complete_round(self._plan)
         is_due = task.evaluates and (is_complete or model_round >= sample_round(self._plan))
-        if self._path is None or not is_due:
+        if self._path is None or not (is_due and checks_labels(self._plan)):
             return
         before = read_findings(self._path, self._plan)
         if before is not None and (before.evidence.is_complete or not is_complete):

@@ -85,8 +85,6 @@ def main() -> None:
     federation.traits = traits_of(cases.listed, plan.data)
     sample = _SAMPLE_OF_PICTURES if len(plan.training.patch) == 2 else _SAMPLE_OF_VOLUMES
     labels = LabelCheck(job, plan, cases.listed, partial(check_masks, network, plan), sample)
-    # A probe's pass over all slices of volumes would take many times as long as its training.
-    checks_labels = not plan.model.is_probe or len(plan.training.patch) == 2
     has_dp_sgd = plan.training.differential_privacy and not plan.model.is_probe
     private = DpSgd(plan, len(cases.training)) if has_dp_sgd and cases.training else None
     precision = Precision.of(network, plan.training)
@@ -95,8 +93,7 @@ def main() -> None:
         task.load(network)
         repair_variances(network)
         tally = new_tally(network, plan)
-        if checks_labels:
-            labels.run_if_due(task)
+        labels.run_if_due(task)
         if task.tests:
             scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True, tally=tally)
             task.submit_test(groups.add_to(with_ablations(scores, network, cases.test, plan, task, job.min_cases)))
