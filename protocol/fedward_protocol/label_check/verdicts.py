@@ -97,15 +97,15 @@ def judge(
 
 def not_reported(plan: Plan) -> Verdict:
     """Return the verdict for a site that has sent no evidence by the end of a job."""
-    why = (
-        "The site may have too few patients, a withdrawal, a policy that withholds the result, or an older Fedward. "
-        "Ask it to look at labels.html, or else at its trainer's log."
-    )
+    why = "The site may have too few patients, a withdrawal, a policy that withholds the result, or an older Fedward."
+    remedy = "Ask it to look at labels.html, or else at its trainer's log."
     if is_private(plan):
-        why = "In a job with noise for privacy, the result stays at the hospital; ask it to look at labels.html."
+        why = "In a job with noise for privacy, the result stays at the hospital."
+        remedy = "Ask it to look at labels.html."
     if not checks_labels(plan):
         why = "With this network, the labels of volumes are not checked."
-    return Verdict(NOT_REPORTED, f"No check of the labels was reported. {why}")
+        remedy = ""
+    return Verdict(NOT_REPORTED, f"No check of the labels was reported. {why}", remedy)
 
 
 def describe_cause(evidence: Evidence) -> str:
@@ -169,13 +169,18 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
 
 
 def _on_shared_labels(own: Evidence, peer: Evidence) -> tuple[Estimate, Estimate] | None:
-    """Return the agreements of two sites on the labels that both have; None if they share none."""
+    """Return the agreements of two sites on the labels that both have and the model finds at the peer, if any."""
     if own.agreement is None or peer.agreement is None:
         return None
-    if own.by_label.keys() == peer.by_label.keys():
+    shared = sorted(label for label, there in peer.by_label.items() if label in own.by_label and _is_found(there))
+    if len(shared) == len(own.by_label) == len(peer.by_label):
         return own.agreement, peer.agreement
-    shared = sorted(own.by_label.keys() & peer.by_label.keys())
     return (_mean_of(own, shared), _mean_of(peer, shared)) if shared else None
+
+
+def _is_found(label: Estimate) -> bool:
+    """A label's Dice arrives with one decimal, so the limit itself can stand for less."""
+    return label.mean > _LEARNT
 
 
 def _mean_of(evidence: Evidence, labels: Sequence[str]) -> Estimate:
@@ -188,7 +193,7 @@ def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
     """Return a verdict if one label agrees far less than at most other sites, which a mean of many labels hides."""
     for label, here in sorted(own.by_label.items(), key=lambda item: item[1].mean):
         others = [each.by_label[label] for each in peers.values() if label in each.by_label]
-        if _is_most([_exceeds(other, here, _LEAST_SHORTFALL_OF_ONE_LABEL) for other in others]):
+        if _is_most([_is_found(other) and _exceeds(other, here, _LEAST_SHORTFALL_OF_ONE_LABEL) for other in others]):
             compared = f"Dice {here.mean:.1f}, against {median(each.mean for each in others):.1f} at other sites"
             question = "Ask the hospital whether it draws this label, and to look at labels.html."
             return Verdict(UNEXPLAINED, f"Labels and model disagree on {label} ({compared}). {_EITHER}", question)

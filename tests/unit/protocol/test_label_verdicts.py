@@ -48,6 +48,8 @@ def drawing(**dice):
         ([drawing(organ=1, lesion=0.1), drawing(organ=1)], [SOUND, SOUND]),
         ([drawing(lesion=0.6), drawing(organ=1)], [SOUND, SOUND]),
         ([drawing(organ=1, lesion=0.2), drawing(organ=0.6)], [SOUND, "DisagreementUnexplained"]),
+        ([drawing(organ=0.8, lesion=0), drawing(organ=0.8, lesion=0.5)], ["ModelTooWeak", SOUND]),
+        ([drawing(organ=0.8, lesion=0), drawing(organ=0.8, lesion=0.6)], ["DisagreementUnexplained", SOUND]),
         ([Evidence()], ["LabelsNotReported"]),
     ],
 )
