@@ -93,14 +93,14 @@ def patient_sources(folder: Folder, data: Data) -> list[str]:
         sources.append("data.patientPattern")
     elif any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
         sources.append("the BraTS or BIDS names")
-    if any(not case.patient and _match(_ROBOFLOW, case.name) for case in folder.cases):
-        sources.append("Roboflow's names, so each original picture counts as one")
     return sources
 
 
 def describe_patients(folder: Folder, data: Data) -> str:
-    """Return `patient_sources` in words."""
+    """Return `patient_sources` in words. Roboflow's names join a picture's copies, but declare no patient."""
     sources = patient_sources(folder, data)
+    if any(not case.patient and _match(_ROBOFLOW, case.name) for case in folder.cases):
+        sources.append("Roboflow's names, so each original picture counts as one")
     return f"from {' and '.join(sources)}" if sources else "not declared, so each case counts as one"
 
 

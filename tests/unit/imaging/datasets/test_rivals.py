@@ -10,6 +10,7 @@ from fedward_cli.data.split import split_dataset
 from fedward_cli.data.text import check_text
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets.splits.patients import patient_sources
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 
@@ -123,6 +124,7 @@ def test_two_test_sets_may_repeat_their_numbers(tmp_path):
 
 def test_the_copies_of_roboflow_are_one_patient(tmp_path):
     assert survey(lay_out(tmp_path, "x/w{p}_jpg.rf.{n:032x}.jpg", "y/w{p}_jpg.rf.{n:032x}.png")).patients == 6
+    assert not patient_sources(find_cases(tmp_path), Data(dataset="site")), "a report must not count them as patients"
 
 
 @pytest.mark.parametrize(
