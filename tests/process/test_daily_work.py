@@ -119,6 +119,15 @@ def test_an_error_selects_its_lowest_value_and_is_plotted_as_such(capsys):
     assert "11.0" not in progress, "the score of the untrained model"
 
 
+def test_an_opt_out_that_a_program_may_miss_is_the_first_finding():
+    Path("north/opt-out.txt").write_text("misspelt")
+    finished = run(out="out")
+    assert finished.result.findings[0].code == "OptOutUnknown"
+    assert "misspelt" not in Path("out/model-card.md").read_text("utf-8")
+    Path("north/opt-out.txt").touch()
+    assert run(out="out").result.findings == finished.result.findings
+
+
 def test_a_program_that_reports_an_epsilon_is_not_continued():
     edit("20, metrics", "20, metrics, epsilon=8 * task.round / task.rounds, delta=1e-5")
     first = run(out="out")

@@ -96,11 +96,16 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     try:
         is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)
         complete = partial(complete, has_gpu=is_full)
-        explicit, choices = _with_available_weights(job.job, complete, obstacles, say) if out else complete()
+        if out:
+            explicit, choices, lacks_weights = _with_available_weights(job.job, complete, obstacles, say)
+        else:
+            explicit, choices = complete()
+            lacks_weights = False
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
-    completed = _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
+    chosen = Configuration(given=given, spec=_planned_fields(explicit), choices=recorded, lacks_weights=lacks_weights)
+    completed = _completed(job, chosen, found)
     return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)
 
 
@@ -135,14 +140,20 @@ def _with_available_weights(
     complete: Callable[..., tuple[FederatedJob, _Choices]],
     obstacles: Sequence[Obstacle],
     say: Callable[[str], None],
-) -> tuple[FederatedJob, _Choices]:
-    """Complete a job with the best network whose pretrained weights this machine has or can download."""
+) -> tuple[FederatedJob, _Choices, bool]:
+    """Complete a job with the best network whose pretrained weights this machine has or can download.
+
+    Returns:
+        The job, its choices, and whether missing weights make its model worse.
+    """
+    is_weaker = False
     explicit, choices = complete()
     missing = _missing_weights(given, explicit, say)
     may_download = not isinstance(missing, UnreachableError)
     if missing and _has_network(explicit, DINOV2_PROBE):
         say(f"warning: training uses no {DINOV2_PROBE}, which loses least to the noise, because {missing.detail}")
         explicit, choices = complete(obstacles=[*obstacles, _NO_PROBE_WEIGHTS])
+        is_weaker = True
         missing = _missing_weights(given, explicit, say, may_download=may_download)
     if missing:
         is_mobilenet = _has_network(explicit, MOBILENET_UNET)
@@ -152,9 +163,10 @@ def _with_available_weights(
         if not is_mobilenet or _missing_weights(given, explicit, say, may_download=may_download):
             say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {cause}")
             explicit, choices = complete(has_pretrained=False)
+            is_weaker = True
         else:
             say(f"warning: training uses a {RESNET_UNET}, which takes over twice as long, because {cause}")
-    return explicit, choices
+    return explicit, choices, is_weaker
 
 
 def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) -> bool:
@@ -246,6 +258,7 @@ def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
             given=_with_rounds(stored.given, count),
             spec=_with_rounds(stored.spec, count),
             choices=tuple(each for each in stored.choices if each.field != "rounds.count"),
+            lacks_weights=stored.lacks_weights,
         )
     try:
         return _completed(job, stored, None) if stored.given == given else None

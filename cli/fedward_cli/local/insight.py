@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterator
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
@@ -12,10 +11,8 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.continuation import EARLIER
 from fedward_cli.privacy.account import allowance_of
 from fedward_cli.records import RESULT, Problem, Result, read_result
-from fedward_cli.records.findings import LABELS_CONTRADICTED, RESULT_OUTDATED, WRONG_LABELS_LEARNT
-from fedward_cli.report.findings import write_result
+from fedward_cli.records.findings import LABELS_CONTRADICTED, WRONG_LABELS_LEARNT
 from fedward_cli.report.findings.labels import contradicted_cases
-from fedward_cli.report.wording import plural
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.label_check.verdicts import NO_FAULT
 from fedward_protocol.plan import Plan
@@ -54,39 +51,6 @@ def wrong_labels_learnt(result: Result, folder: Folder) -> Iterator[Problem]:
             detail=f"the first {rounds} of {result.rounds_done} rounds learnt from labels that looked wrong ({code})",
             remedy="Train on the corrected labels in a new --out.",
         )
-
-
-def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
-    """Record in the result of a completed run which sites' files have been modified since, and return it."""
-    # A researcher's program may write a cache into its data folder while it runs.
-    since = result.started_at if result.is_built_in else result.finished_at or result.started_at
-    problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
-    for site, root in data.items():
-        if change := _change(root, folder, since.timestamp()):
-            detail = f"{change} since this run, so its model, scores and findings are those of the earlier data"
-            problems.append(Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Give a new --out."))
-    if tuple(problems) == result.problems:
-        return result
-    return write_result(folder.out, result.model_copy(update={"problems": tuple(problems)}))
-
-
-def _change(root: Path, folder: Folder, since: float) -> str:
-    """Compare the times of files, because reading all scans takes long, and a stored list would name patients."""
-    from fedward_imaging.datasets.files import walk
-
-    files = [path for path in walk(root)[0] if not path.is_relative_to(folder.out)]
-    if count := _count_modified(files, since):
-        return f"{plural(count, 'file')} {'has' if count == 1 else 'have'} been modified"
-    folders = {root, *(parent for path in files for parent in path.parents if parent.is_relative_to(root))}
-    return "files have been moved or removed" if _count_modified(folders, since) else ""
-
-
-def _count_modified(paths: Iterable[Path], since: float) -> int:
-    count = 0
-    for path in paths:
-        with suppress(OSError):  # a broken link
-            count += path.stat().st_ctime > since  # a copy can keep its source's mtime
-    return count
 
 
 def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> Iterator[Problem]:

@@ -34,8 +34,9 @@ from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.erasure import erase_departed
-from fedward_cli.local.insight import has_synthetic_data, mark_if_outdated, with_insight
+from fedward_cli.local.insight import has_synthetic_data, with_insight
 from fedward_cli.local.numbering import clear_false_start
+from fedward_cli.local.outdated import mark_if_outdated, record_data
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
 from fedward_cli.local.tracker import check_installed, tracked
@@ -128,16 +129,16 @@ def run_local(
             before = _completed_before(folder)
             attempt = begin(folder, job, again=before is None)
             is_reviewed = before is not None and (folder.out / WARNINGS).exists()
+            cautions: list[str] = []
             if attempt.plan.model.is_built_in and not is_reviewed:
-                _review_data(folder, job, attempt.plan, view.say)
+                cautions = _review_data(folder, job, attempt.plan, view.say)
             elif not attempt.plan.model.is_built_in:
-                for finding in opt_out_findings(job):
-                    view.say(f"warning: {finding}")
+                _review_opt_outs(folder, job, view.say, is_complete=before is not None)
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
-            run = _Run(folder, job, attempt, view, on_metrics, stop or threading.Event())
+            run = _Run(folder, job, attempt, view, on_metrics, stop or threading.Event(), cautions)
             return asyncio.run(run.supervised(before, baselines=baselines, report=report))
     finally:
         view.close()
@@ -149,13 +150,14 @@ def _check_baselines(job: JobFile) -> None:
         raise InputError(f"--baselines: a private {task.noun} has none; add it to a run without differential privacy")
 
 
-def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> None:
-    """Show and record the warnings about the sites' data, and record the values of its labels."""
+def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> list[str]:
+    """Show and record the warnings about the data, and record their labels. Return why the model may learn little."""
     found = job.site_data or survey_sites(job, say)
     findings = found.unsolved(plan.training, plan.data.modalities)
     for line in in_brief(findings):
         say(f"warning: {line}")
-    for warning in (*learning_warnings(job, plan, found), *privacy_warnings(job, plan, found)):
+    cautions = list(learning_warnings(job, plan, found))
+    for warning in (*cautions, *privacy_warnings(job, plan, found)):
         say(f"warning: {warning}")
     for warning in subgroup_warnings(job, plan):
         say(f"warning: {warning}")
@@ -163,6 +165,16 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)
     if commands := commands_of(plan):
         commands.note_data(folder.out, plan, map(job.data_folder, largest_first))
+    return cautions
+
+
+def _review_opt_outs(folder: Folder, job: JobFile, say: Callable[[str], None], *, is_complete: bool) -> None:
+    """Show the opt-outs that a program may miss, and record them unless its training is over."""
+    findings = list(opt_out_findings(job))
+    for finding in findings:
+        say(f"warning: {finding}")
+    if not is_complete and (findings or (folder.out / WARNINGS).exists()):
+        write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
 
 
 def _completed_before(folder: Folder) -> Result | None:
@@ -183,6 +195,8 @@ class _Run:
     view: View
     on_metrics: Callable[[Iterable[str]], None]
     stop: threading.Event
+    cautions: list[str]
+    """Why the model may learn little from these data."""
     started_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     history: History = field(init=False)
     supervisor: Supervisor = field(init=False)
@@ -230,7 +244,10 @@ class _Run:
                 self._announce()
                 self.tensorboard = TensorBoard(self.folder.out, self.attempt.plan.evaluation.metric)
                 self.tensorboard.write(self.history.records, read_closed(self.folder.out))
+                data = self.job.data_folders()
                 result = await self._federate(afterwards)
+                if result.state == "Completed":
+                    await asyncio.to_thread(record_data, result, self.folder, data)
             if result.state == "Completed":
                 await self._add_extras(baselines=baselines, report=report)
         return result
@@ -299,7 +316,8 @@ class _Run:
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(self._first_model_problems())
-        problems += tuple(Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=each) for each in self.job.cautions(plan))
+        cautions = (*self.cautions, *self.job.cautions(plan))
+        problems += tuple(Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=each) for each in cautions)
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)

@@ -229,7 +229,9 @@ def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> Label
         )
     if ending.state == "Completed" and plan.model.is_built_in:
         verdict = not_reported(plan)
-        return LabelVerdict(reason=verdict.code, detail=verdict.message)
+        return LabelVerdict(
+            reason=verdict.code, detail=verdict.message, statement=verdict.statement, remedy=verdict.remedy
+        )
     return None
 
 

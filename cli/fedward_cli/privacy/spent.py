@@ -6,7 +6,7 @@ import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from fedward_cli.privacy.wording import WHOLE_SITE, collusion, flaw_of, shown
+from fedward_cli.privacy.wording import WHOLE_SITE, collusion, flaw_of, shown, summed_sites
 from fedward_cli.records import Finding, Network, PrivacyLoss, Result, SiteResult
 from fedward_protocol.privacy.loss import Loss
 
@@ -35,13 +35,16 @@ def protections(result: Result, filters: Filters) -> Iterator[Finding]:
         condition = f", if {collusion(network.colluding_sites)}" if network.colluding_sites else ""
         claim = _claim(loss, f"each training {result.counted}", condition)
         scores = "" if network.score_loss else " The scores have no such protection."
+        earlier = " It does not cover what model.initial has learnt." if network.has_initial_weights else ""
         yield Finding(
             code="PrivateTraining",
             severity="note" if loss.is_meaningful else "warning",
-            message=f"Training added Gaussian noise to clipped gradients. {claim}{scores}",
+            message=f"Training added Gaussian noise to clipped gradients. {claim}{earlier}{scores}",
             remedy=_COST.format("The noise"),
         )
     yield from _of_filters(senders, filters)
+    if network.is_secure and senders and not network.colluding_sites:
+        yield _of_masks(result, network)
     if loss := score_loss(result):
         yield Finding(
             code="PrivateScores",
@@ -97,6 +100,18 @@ def _of_filters(senders: Sequence[SiteResult], filters: Filters) -> Iterator[Fin
             message=f"The updates were filtered by {described}. {claim}",
             remedy=_COST.format("A filter"),
         )
+
+
+def _of_masks(result: Result, network: Network) -> Finding:
+    sites = sum(not site.is_external for site in result.sites)
+    parts = ["Secure aggregation showed the hub only sums of updates. That alone is no guarantee for a patient."]
+    if 0 < network.quorum < sites:
+        parts.append(
+            f"The hub could read a sum of {summed_sites(network.quorum, sites)}, so two sums can isolate an update."
+        )
+    if sites == 2:
+        parts.append("Each of the two sites can compute the other's updates.")
+    return Finding(code="UpdatesMasked", severity="note", message=" ".join(parts))
 
 
 def _described(names: Iterable[str]) -> list[str]:

@@ -78,13 +78,19 @@ class Pool:
         for name in sorted(self._reported - {AUC, ACCURACY} if self._decision_rule else self._reported):
             parts = [part for part in self._sites.values() if part.has_mean(name)]
             moments = [part.summaries.moments.get(name, Moments()) for part in parts]
-            if all(map(_is_usable, moments)):
+            if all(map(_is_usable, moments)) and self._is_comparable(name, parts):
                 found.setdefault(split_name(name, self._regions), heterogeneity.of_means(moments))
         return [
             Heterogeneity(split=self._split, metric=metric, label=label, i_squared=each.i_squared, **asdict(each))
             for (metric, label), each in found.items()
             if each and each.q <= LARGEST
         ]
+
+    def _is_comparable(self, name: str, sites: Sequence[SiteEvaluation]) -> bool:
+        """Means over different regions differ even where the model is equally good."""
+        _, label = split_name(name, self._regions)
+        scored = {frozenset(each for each in self._regions if site.has_mean(f"dice_{each}")) for site in sites}
+        return bool(label) or len(scored - {frozenset()}) <= 1
 
     def curves(self) -> list[RocCurve]:
         """Return the pooled ROC curve of each class that has one."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from pydantic import Field
+
 from fedward_cli.records.files import CONFIGURATION, WARNINGS, Count, Record, parse
 
 
@@ -41,6 +43,8 @@ class Configuration(Record):
     given: dict[str, Any]
     spec: dict[str, Any]
     choices: tuple[Choice, ...]
+    lacks_weights: bool = Field(default=False, exclude_if=lambda value: not value)
+    """Whether the network is a weaker one, because the pretrained weights were not available."""
 
 
 def read_warnings(out: Path) -> tuple[DataWarning, ...]:

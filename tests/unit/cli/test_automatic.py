@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from tests.unit.cli import runs
 from tests.unit.cli.scans import LABELS, write_site
 from tests.unit.cli.test_models import keep
 from tests.unit.imaging.segmentation.factories import published
@@ -16,6 +17,7 @@ from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.plan import caveats, notes
 from fedward_cli.local.preparation import estimated_preparation
+from fedward_cli.report.findings import findings_of
 from fedward_protocol.plan import Training
 from fedward_protocol.pretrained import RESNET_18
 
@@ -120,6 +122,7 @@ def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_
 
     assert (network.name, network.pretrained) == ("ResNetUNet", None)
     assert "training starts from random weights" in capsys.readouterr().out
+    assert "TrainedWithoutWeights" in {each.code for each in findings_of(runs.result(), tmp_path / "out")}
 
 
 def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(tmp_path, monkeypatch, capsys):

@@ -2,12 +2,15 @@
 
 import html
 import re
+import shutil
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.unit.cli import runs
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.insight import wrong_labels_learnt
+from fedward_cli.local.outdated import mark_if_outdated, record_data
 from fedward_cli.records import (
     WARNINGS,
     DataWarning,
@@ -132,6 +135,7 @@ def test_a_model_without_its_local_layers_is_not_offered_for_prediction(tmp_path
     result = runs.result(network=Network(has_local_tensors=True), segmentation={"regions": ["wt"]})
     assert "ModelIncomplete" in shown(tmp_path, result)
     assert "fedward predict" not in " ".join(achievements(result, tmp_path))
+    assert "fedward predict RUN" not in (tmp_path / "report.html").read_text("utf-8")
 
 
 @pytest.mark.parametrize("other", [0, 4])
@@ -140,3 +144,37 @@ def test_the_card_names_the_fold_and_a_comparison_warns_of_different_ones(tmp_pa
         shown(tmp_path / name, runs.result(sites=runs.site_results(("north",), 6, validation_fold=fold)))
         assert f"{fold} at north" in (tmp_path / name / "model-card.md").read_text("utf-8")
     assert ("validationFold" in " ".join(Comparison([tmp_path / "a", tmp_path / "b"]).notes())) == bool(other)
+
+
+def test_a_site_that_left_a_clusters_job_and_reported_no_check_is_named(tmp_path):
+    unchecked = LabelVerdict(reason="LabelsNotReported", detail="No check.")
+    sites = (*runs.site_results(("north",), 6), *runs.site_results(("south",), 2, label_check=unchecked))
+    found = shown(tmp_path, runs.result(sites=sites, fetched=True))
+    assert (found["RoundClosed"].sites, found["LabelsNotReported"].sites) == (("south",), ("south",))
+
+
+@pytest.mark.parametrize("has_gaps", [False, True])
+def test_a_protection_is_stated_with_its_gaps(tmp_path, has_gaps):
+    sites = runs.site_results(runs.SITES, 6, patient_loss=PrivacyLoss(epsilon=2, delta=1e-5))
+    network = Network(is_secure=True, quorum=3 if has_gaps else 4, has_initial_weights=has_gaps)
+    found = shown(tmp_path, runs.result(sites=sites, network=network))
+    assert ("isolate" in found["UpdatesMasked"].message) == has_gaps
+    assert ("model.initial" in found["PrivateTraining"].message) == has_gaps
+
+
+@pytest.mark.parametrize(
+    ("files", "is_outdated"), [({"a": "mask"}, False), ({"a": "ksam"}, True), ({"b": "mask"}, True), ({}, True)]
+)
+def test_a_result_is_outdated_by_other_data_but_not_by_a_restored_copy(tmp_path, files, is_outdated):
+    folder, root = Folder(tmp_path / "out"), tmp_path / "north"
+    root.mkdir()
+    (root / "a").write_text("mask")
+    record_data(runs.result(finished_at=datetime.now(UTC) + timedelta(days=1)), folder, {"north": root})
+    shutil.rmtree(root)
+    root.mkdir()
+    for name, content in files.items():
+        (root / name).write_text(content)
+
+    result = mark_if_outdated(runs.result(), folder, {"north": root})
+
+    assert ("ResultOutdated" in {each.code for each in result.findings}) == is_outdated

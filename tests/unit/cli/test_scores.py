@@ -296,6 +296,7 @@ def test_sites_that_draw_different_labels_are_compared_on_a_shared_one(tmp_path)
     ended(tmp_path, {"north": north, "south": per_case(dice=organ, dice_organ=organ)}, model={"network": {}}, data=data)
     for text in texts(tmp_path)[1:]:
         assert "beyond chance, is 0 %" in text
+    assert {each.label for each in read_result(tmp_path).heterogeneity} == {"organ"}
 
 
 def test_a_site_without_sums_stays_in_the_mean(tmp_path):

@@ -183,3 +183,10 @@ async def test_a_job_starts_although_its_sites_are_never_connected_together(benc
             await site.attend()
             await bench.until(lambda state, name=name: state.sites[name].cases is not None)
     await bench.until(lambda state: state.round == 1)
+
+
+async def test_a_trainer_that_returns_without_any_case_keeps_its_earlier_count(bench):
+    for sent, kept in ((16, 16), (0, 16), (15, 15)):
+        async with SiteClient(bench, "south") as site:
+            assert (await site.attend(sent)).WhichOneof("body") == "welcome"
+            assert bench.job.state.sites["south"].cases.training == kept

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import Finding, Problem, Result
+from fedward_cli.records import Finding, Problem, Result, read_configuration
 from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED
 from fedward_cli.report.data import explain
 from fedward_cli.report.wording import plural, sentence
@@ -24,6 +24,12 @@ def course_findings(result: Result, out: Path) -> Iterator[Finding]:
         yield Finding(code=failure.reason, severity="error", message=message, remedy=failure.remedy)
     yield from (_of_problem(each, result) for each in result.problems if each.reason != Reason.ROUND_CLOSED)
     yield from _missed_rounds(result)
+    if (configuration := read_configuration(out)) and configuration.lacks_weights:
+        yield Finding(
+            code="TrainedWithoutWeights",
+            message="The pretrained weights were not available, so the model is probably worse than it could be.",
+            remedy="Allow their download or set FEDWARD_PRETRAINED, and train in a new --out.",
+        )
     if has_local_tensors(result, out):
         yield Finding(
             code="ModelIncomplete",
@@ -54,8 +60,10 @@ def _of_problem(problem: Problem, result: Result) -> Finding:
 
 
 def _missed_rounds(result: Result) -> Iterator[Finding]:
-    """A site that has failed is not awaited, so no round records it as missing."""
+    """A site that has failed is not awaited, so no round records it as missing. On a cluster, no problem does."""
     troubled = {problem.site for problem in result.problems}
+    fullest = max((site.rounds for site in result.sites), default=0)
+    troubled.update(site.name for site in result.sites if site.rounds < fullest)
     rounds = {
         site.name: site.rounds
         for site in result.sites

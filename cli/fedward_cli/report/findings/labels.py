@@ -11,7 +11,7 @@ from fedward_cli.records import Finding, Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.findings import findings_path, read_findings
-from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, WARNINGS
+from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS
 
 _FIRM_DOUBT_OF_MASK = 0.75
 """A mask reaches it if it shares nothing with a prediction whose confidence is a half."""
@@ -19,18 +19,22 @@ _FIRM_DOUBT_OF_CLASS = 0.9
 
 
 def label_findings(result: Result) -> Iterator[Finding]:
-    """Yield the verdicts of the sites whose labels and model disagree."""
+    """Yield the verdicts of the sites whose labels and model disagree, or are not known to agree."""
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
     for site, verdict in verdicts.items():
         if verdict.reason in WARNINGS:
             message = verdict.statement or verdict.detail
             yield Finding(code=verdict.reason, sites=(site,), message=message, remedy=verdict.remedy)
+        elif verdict.reason == NOT_REPORTED:
+            message = verdict.statement or verdict.detail
+            yield Finding(code=NOT_REPORTED, severity="note", sites=(site,), message=message, remedy=verdict.remedy)
     if weak := tuple(site for site, verdict in verdicts.items() if verdict.reason == MODEL_TOO_WEAK):
         yield Finding(
             code=MODEL_TOO_WEAK,
             severity="note",
             sites=weak,
-            message="When the labels were checked, the model fitted them too poorly to judge them.",
+            message="The model fitted the labels too poorly to judge them. It had learnt too little when they were "
+            "checked, or many are wrong or swapped.",
             remedy=f"If the scores are poor too, look at {LABELS_PAGE}.",
         )
 
@@ -46,7 +50,7 @@ def contradicted_cases(folder: Folder, site: str) -> list[str]:
 
 def label_pages(finding: Finding, out: Path) -> dict[str, Path]:
     """Return each site's page with the cases behind a finding, relative to `out`. Only a local run has any."""
-    if finding.code not in (*WARNINGS, MODEL_TOO_WEAK, LABELS_CONTRADICTED):
+    if finding.code not in (*WARNINGS, MODEL_TOO_WEAK, NOT_REPORTED, LABELS_CONTRADICTED):
         return {}
     folder = Folder(out)
     pages = {site: folder.trainer(site) / LABELS_PAGE for site in finding.sites}

@@ -1,0 +1,98 @@
+"""Find out whether the data have changed since a local run.
+
+The times of files show where to look. One digest for each site then tells a change from a restored copy or from new
+permissions. No list of files is stored, because it would name patients.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Problem, Result
+from fedward_cli.records.findings import RESULT_OUTDATED
+from fedward_cli.report.findings import write_result
+from fedward_cli.report.wording import plural
+from fedward_protocol.files import write_file
+from fedward_protocol.reasons import RefusedError
+
+_MOST_BYTES = 2**31
+"""A larger data set gets no digest, because reading it again would delay the result."""
+
+
+def record_data(result: Result, folder: Folder, data: Mapping[str, Path]) -> None:
+    """Store the digest of each site's files, unless they have been touched since the run read them."""
+    for site, root in data.items():
+        files = _files(root, folder)
+        digest = _digest(root, files)
+        with suppress(OSError):  # a full disk must not fail a completed run
+            write_file(_digest_path(folder, site), "" if _newer(root, files, result) else digest)
+
+
+def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
+    """Record in the result of a completed run which sites' files have changed since, and return it."""
+    problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
+    for site, root in data.items():
+        files = _files(root, folder)
+        newer = _newer(root, files, result)
+        path = _digest_path(folder, site)
+        stored = path.read_text(errors="replace") if path.exists() else ""
+        if not newer or (stored and stored == _digest(root, files)):
+            continue
+        effect = "are" if stored else "may be"
+        detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
+        problems.append(Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Give a new --out."))
+    if tuple(problems) == result.problems:
+        return result
+    return write_result(folder.out, result.model_copy(update={"problems": tuple(problems)}))
+
+
+def _digest_path(folder: Folder, site: str) -> Path:
+    return folder.run / "data-digests" / site
+
+
+def _files(root: Path, folder: Folder) -> list[Path]:
+    from fedward_imaging.datasets.files import walk
+
+    try:
+        return [path for path in walk(root)[0] if not path.is_relative_to(folder.out)]
+    except RefusedError:  # an empty folder
+        return []
+
+
+def _digest(root: Path, files: Sequence[Path]) -> str:
+    """Return the SHA-256 of all names and contents; empty if the files are too large or unreadable."""
+    whole = hashlib.sha256()
+    try:
+        regular = [path for path in files if path.is_file()]
+        if sum(path.stat().st_size for path in regular) > _MOST_BYTES:
+            return ""
+        for path in regular:
+            whole.update(os.fsencode(path.relative_to(root)) + b"\0")
+            with path.open("rb") as file:
+                whole.update(hashlib.file_digest(file, "sha256").digest())
+    except OSError:
+        return ""
+    return whole.hexdigest()
+
+
+def _newer(root: Path, files: Sequence[Path], result: Result) -> str:
+    """Return what is newer than the run; empty if nothing is."""
+    # A researcher's program may write a cache into its data folder while it runs.
+    since = result.started_at if result.is_built_in else result.finished_at or result.started_at
+    if count := _count_newer(files, since.timestamp()):
+        return f"{plural(count, 'file')} {'has' if count == 1 else 'have'} been written"
+    folders = {root, *(parent for path in files for parent in path.parents if parent.is_relative_to(root))}
+    return "files have been moved or removed" if _count_newer(folders, since.timestamp()) else ""
+
+
+def _count_newer(paths: Iterable[Path], since: float) -> int:
+    count = 0
+    for path in paths:
+        with suppress(OSError):  # a broken link
+            count += path.stat().st_ctime > since  # a copy can keep its source's mtime
+    return count
