@@ -8,7 +8,6 @@ from pathlib import Path
 from pydantic import RootModel
 
 from fedward_cli.records import LABELS, parse
-from fedward_imaging.datasets.opening import find_labels
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Data, LabelValue
 from fedward_protocol.reasons import RefusedError
@@ -18,6 +17,7 @@ _LabelValues = RootModel[tuple[LabelValue, ...]]
 
 def write_label_values(out: Path, data: Data, folders: Iterable[Path]) -> None:
     """Write `labels.json` from the job, or else from the first data set that has all its regions."""
+    from fedward_imaging.datasets.opening import find_labels  # the tracker's image has no readers of scans
     from fedward_imaging.segmentation.prediction.label_values import values_in
 
     for folder in folders:
