@@ -123,6 +123,7 @@ def result_of(
             ancestors=plan.ancestors,
             may_lack_channels=bool(plan.training.channel_dropout),
             has_local_tensors=bool(plan.model.local),
+            is_validated_once=plan.evaluation.every >= plan.rounds.count > 0 and not plan.model.initial,
         ),
         **task_field,
         seed=plan.seed,

@@ -122,6 +122,8 @@ class Network(Record):
     """The jobs that are known to have trained the initial weights, the newest first."""
     may_lack_channels: bool = False
     has_local_tensors: bool = False
+    is_validated_once: bool = False
+    """Whether the model of the last round is the only trained one that was validated."""
 
 
 class TaskRecord(Record):

@@ -157,6 +157,8 @@ def meaning(split: Split, result: Result) -> str:
         return "sites that took no part in training"
     if not result.rounds_planned:
         return "the cases that each site evaluated; this job did not train"
+    if result.regions and result.network and result.network.is_validated_once:  # a classifier chooses its threshold
+        return "held-out cases, which were scored after the last round"
     if result.metric:
         return "these cases were used to choose the model, so their scores are optimistic"
     return "held-out cases that were scored during training"

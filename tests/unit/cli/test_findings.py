@@ -178,3 +178,9 @@ def test_a_result_is_outdated_by_other_data_but_not_by_a_restored_copy(tmp_path,
     result = mark_if_outdated(runs.result(), folder, {"north": root})
 
     assert ("ResultOutdated" in {each.code for each in result.findings}) == is_outdated
+
+
+@pytest.mark.parametrize("once", [False, True])
+def test_a_single_validation_is_not_said_to_have_chosen_the_model(tmp_path, once):
+    result = runs.result(metric="dice", network=Network(is_validated_once=once), segmentation={"regions": ["wt"]})
+    assert ("optimistic" in " ".join(achievements(result, tmp_path))) != once

@@ -40,6 +40,8 @@ def test_an_image_has_all_that_its_modules_import(extra, package, tmp_path):
     top = ROOT / Path(package).parts[0]
     paths = [path.relative_to(top).with_suffix("") for path in (ROOT / package).rglob("[a-z]*.py")]
     assert paths
+    if extra == "tracker":
+        paths.append(Path("fedward_cli/tracking/__main__"))
     code = "\n".join(f"import {'.'.join(path.parts)}" for path in sorted(paths))
     done = subprocess.run([FEDWARD[0], "-c", code], env=environment_of(extra, tmp_path), capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
