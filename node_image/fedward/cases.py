@@ -36,7 +36,8 @@ class Scan:
         Where labels overlap, the smaller one is shown, or the later one of `data.labelValues`. At a hospital that has
         not drawn one of the labels, the background is not known. In both cases, `masks` holds more information.
         """
-        return self._number_of_part[self._parts]
+        numbers: NDArray[np.int64] = self._number_of_part[self._parts]
+        return numbers
 
     @property
     def masks(self) -> NDArray[np.int8]:

@@ -33,7 +33,7 @@ SMALL = (
 def fedward(*arguments):
     done = subprocess.run([*releases.FEDWARD, *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    return done.stdout + done.stderr
 
 
 def begin_and_finish(release, out, *arguments):
