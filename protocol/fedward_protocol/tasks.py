@@ -53,6 +53,7 @@ SEGMENTATION = BuiltInTask(
     noisy_metrics=("dice", "surface_dice"),
     has_regions=True,
     selected_by="remove data.targets",
+    counts_private_patients=True,
 )
 CLASSIFICATION = BuiltInTask(
     "classification",

@@ -184,3 +184,9 @@ def test_a_result_is_outdated_by_other_data_but_not_by_a_restored_copy(tmp_path,
 def test_a_single_validation_is_not_said_to_have_chosen_the_model(tmp_path, once):
     result = runs.result(metric="dice", network=Network(is_validated_once=once), segmentation={"regions": ["wt"]})
     assert ("optimistic" in " ".join(achievements(result, tmp_path))) != once
+
+
+@pytest.mark.parametrize(("privacy", "size"), [("", "20 cases"), ("ε = 8, δ = 1e-05", "20 patients")])
+def test_a_private_segmentation_has_counted_its_training_patients(tmp_path, privacy, size):
+    result = runs.result(network=Network(patient_privacy=privacy), segmentation={"regions": ["wt"]})
+    assert size in " ".join(achievements(result, tmp_path))
