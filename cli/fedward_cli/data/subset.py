@@ -16,6 +16,7 @@ from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TRAINING, VALIDATION, Case, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, find_description
+from fedward_imaging.datasets.discovery import automatic_labels
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_tables import rows_of
 from fedward_imaging.datasets.files import walk
@@ -119,6 +120,11 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
     _write_json(target / DESCRIPTION, document | without_patient_folders)
     names = _read_back(source, cases, target)
     named = list(zip(names, cases, strict=True))
+    # The source's list also names the cases of other sites, and of patients who have opted out.
+    automatic = automatic_labels.listed_in(source.document)
+    document.pop(automatic_labels.FIELD, None)
+    if own := [name for name, case in named if case.name in automatic]:
+        document[automatic_labels.FIELD] = own
     if patients := {name: case.patient for name, case in named if case.patient}:
         document["patients"] = patients
     elif "patientFolder" in source.document or grouping_folders(source.base, cases):

@@ -165,3 +165,12 @@ def test_each_excluded_case_has_its_reason(root):
     reasons = {each.case.name: each.exclusion for each in declared if each.exclusion}
 
     assert reasons == dict.fromkeys(OPTED_OUT, Exclusion.OPTED_OUT) | {SET_ASIDE: Exclusion.SET_ASIDE}
+
+
+def test_a_divided_data_set_lists_only_its_own_cases_as_automatic(root, tmp_path):
+    declare(root, automaticLabels=CASES)
+    split_dataset(root, tmp_path / "sites", sites=2)
+    first, second = (tmp_path / "sites").glob("*/dataset.json")
+    for path in (first, second):
+        own = [scan.name.removesuffix(".nii.gz") for scan in path.parent.glob("images/*")]
+        assert sorted(json.loads(path.read_text())["automaticLabels"]) == sorted(own)
