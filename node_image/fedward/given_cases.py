@@ -43,10 +43,11 @@ def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarati
         patients = [known.patient if known else os.path.relpath(own[0], root) for known, own in pairs]
     of_patient = {patient: known for patient, known in zip(patients, found, strict=True) if known}
     has_names = len(cases) <= _MOST_NAMED_CASES
+    names_patients = not are_positions(patients)
     given = []
     for own_files, patient, known in zip(files, patients, found, strict=True):
         own = _candidate(own_files if has_names else [], patient, root)
-        declared = known or of_patient.get(patient) or declarations.find_patient(patient)
+        declared = known or of_patient.get(patient) or (declarations.find_patient(patient) if names_patients else None)
         named = own
         if known and has_names:
             named = replace(_candidate(own_files or known.files, patient, root), name=known.name, former_name=own.name)
@@ -54,6 +55,11 @@ def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarati
             named = replace(named, patient=declared.patient)
         given.append(GivenCase(own, named, declared))
     return given
+
+
+def are_positions(patients: Sequence[str]) -> bool:
+    """Return whether a program only counts its cases. Its number 10 then need not be the hospital's 10.png."""
+    return all(name == str(position) for position, name in enumerate(patients))
 
 
 def groups_of(cases: Sequence[GivenCase]) -> list[str]:

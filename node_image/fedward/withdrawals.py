@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward.declarations import Declarations
-from fedward.given_cases import GivenCase
+from fedward.given_cases import GivenCase, are_positions
 from fedward_protocol.datasets.consent_columns import TABLES
 from fedward_protocol.datasets.opt_out_files import find_lists, may_be_opt_out_list
 from fedward_protocol.datasets.opt_out_matching import Doubt, Matches, Objection, Verdict, match_lines
@@ -58,7 +58,10 @@ def check_enforced(cases: Sequence[GivenCase], declarations: Declarations, unset
         return
     verdicts = _own_verdicts(unknown, declarations.root)
     unmatched = {each.line for each in verdicts if not _meant(each)}
-    present = [each for each in declarations.opt_outs.verdicts if _meant(each) and each.line in unmatched]
+    has_names = all(case.own.files for case in unknown) or not are_positions([case.own.patient for case in cases])
+    present = [each for each in declarations.opt_outs.verdicts if _meant(each)]
+    if has_names:
+        present = [each for each in present if each.line in unmatched]
     recognised = {case.declared.patient for case in cases if case.declared}
     hidden = {each.line for each in present if not _meant(each) <= recognised}
     doubtful = unmatched.intersection(unsettled) | {each.line for each in present}

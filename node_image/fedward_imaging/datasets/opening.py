@@ -33,6 +33,7 @@ from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
+from fedward_protocol.datasets.opt_out_matching import Matches, match_lines
 from fedward_protocol.reasons import Reason, RefusedError
 
 Reader: TypeAlias = Callable[[Folder], list[Checked[T]]]
@@ -123,6 +124,7 @@ class Dataset:
     def __init__(self, found: Folder, selection: Selection) -> None:
         assert found.root is not None
         data = selection.data
+        self._root = found.root
         self.selection = selection
         self.channels = selection.channels or found.channels
         self.folder = with_common_grid(found)
@@ -148,12 +150,23 @@ class Dataset:
             DeclaredCase(case, patient, split, Exclusion.OPTED_OUT if patient in opted_out else self._exclusion(case))
             for case, patient, split in zip(self.folder.cases, self._patients, splits, strict=True)
         ]
-        known = {(case.name, case.image_files) for case in self.folder.cases}
-        scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
-        for case, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):
+        opted_out = self.opt_outs_with_test_scans().excluded
+        for case, patient in self._test_scans():
             exclusion = Exclusion.OPTED_OUT if patient in opted_out else Exclusion.TEST_SCAN
             cases.append(DeclaredCase(case, patient, TEST, exclusion))
         return cases
+
+    def opt_outs_with_test_scans(self) -> Matches:
+        """Return `opt_outs`, with the patients whom a line means among the test scans, which only programs read."""
+        scans = self._test_scans()
+        if not (scans and self.opt_outs.verdicts):
+            return self.opt_outs
+        pairs = [*zip(self.folder.cases, self._patients, strict=True), *scans]
+        lines = [each.line for each in self.opt_outs.verdicts]
+        among_all = match_lines(lines, (candidate_of(case, patient).named(self._root) for case, patient in pairs))
+        by_line = {each.line: each for each in among_all.verdicts}
+        verdicts = (by_line.get(each.line, each) if each.fits_no_case else each for each in self.opt_outs.verdicts)
+        return Matches(tuple(verdicts))
 
     def opt_out_notices(self) -> list[Notice]:
         """Warn about the opt-outs that do not name exactly one patient."""
@@ -181,6 +194,12 @@ class Dataset:
             splits = split_cases(self.folder, checked, data, self.selection.seed)
         placed = zip(checked, case_patients(self.folder, data, checked), splits, strict=True)
         return CheckedDataset(self, [PlacedCase(each, patient, split) for each, patient, split in placed])
+
+    def _test_scans(self) -> list[tuple[Case, str]]:
+        """Return the listed test scans that are no cases, each with its patient."""
+        known = {(case.name, case.image_files) for case in self.folder.cases}
+        scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
+        return list(zip(scans, group_cases(scans, self.selection.data.patient_pattern), strict=True))
 
     def _exclusion(self, case: Case) -> Exclusion | None:
         if case.name in self.set_aside:

@@ -4,19 +4,30 @@ from __future__ import annotations
 
 import json
 import logging
+import re
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
 from fedward.declarations import Declarations, Declared
-from fedward_imaging.datasets.description import SPLIT
+from fedward_imaging.datasets.description import DESCRIPTION, SPLIT
+from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
+
+_HELD_OUT = {
+    DESCRIPTION: re.compile(r'"set.?aside"\s*:[\s\[]*"|"test"\s*:\s*\[\s*"[^"./]+"', re.IGNORECASE),
+    SPLIT: re.compile(r'"test"\s*:\s*\[\s*"'),
+}
+"""How a file names cases that must not be trained on. Its text is searched, because it may be invalid."""
 
 _log = logging.getLogger(__name__)
 
@@ -25,7 +36,7 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     """Return what a data set declares; nothing if its layout is one that only the program can read.
 
     Raises:
-        RefusedError: the opt-outs cannot be read, or the data set's own split cannot be followed.
+        RefusedError: the opt-outs cannot be read, or the data set's own split or `setAside` cannot be followed.
     """
     dataset = _open(root, data.with_known_format())
     if dataset is None:
@@ -33,7 +44,7 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     if _has_foreign_split(root):
         _log.warning('%s does not list the names of cases under "training", so it is left to the program', SPLIT)
         dataset.folder = replace(dataset.folder, root=None)  # the file is looked for there
-    return Declarations(root, list(map(_declared, dataset.declared())), dataset.opt_outs)
+    return Declarations(root, list(map(_declared, dataset.declared())), dataset.opt_outs_with_test_scans())
 
 
 def _open(root: Path, data: Data) -> Dataset | None:
@@ -45,9 +56,23 @@ def _open(root: Path, data: Data) -> Dataset | None:
         except RefusedError as refused:
             if isinstance(refused, UnreadableOptOutsError) or refused.reason is Reason.MALFORMED:
                 raise
-            cause = refused.detail
+            reason, cause = refused.reason, refused.detail
+    if name := _file_that_holds_out(root):
+        raise RefusedError(reason, f"{name} holds out cases, which cannot be kept from the program: {cause}")
     _log.warning("the program alone decides on patients and splits, because Fedward finds no cases: %s", cause)
     return None
+
+
+def _file_that_holds_out(root: Path) -> str:
+    """Return the name of a file that lists test cases or sets some aside, if Fedward knows the format of the scans."""
+    for name, pattern in _HELD_OUT.items():
+        if name == SPLIT and _has_foreign_split(root):
+            continue
+        with suppress(RefusedError):
+            if pattern.search(read_text(root / name, Reason.MALFORMED)):
+                files, _ = walk(root)
+                return name if any(ending_of(path.name) for path in files) else ""
+    return ""
 
 
 def _has_foreign_split(root: Path) -> bool:

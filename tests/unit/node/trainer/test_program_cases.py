@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import pickle
+import shutil
 
 import numpy as np
 import pytest
@@ -180,3 +181,51 @@ def test_a_bundle_that_hides_its_files_runs_only_without_opt_outs(data):
         bundle_lists(data, cases="range(6)")
     (data / "opt-out.txt").unlink()
     assert bundle_lists(data, cases="range(6)") == [[0, 1], [2, 3, 4, 5]]
+
+
+@pytest.mark.parametrize("fault", ["misspelt field", "broken JSON", "two readings"])
+def test_declarations_that_cannot_be_read_stop_a_program_as_they_stop_a_built_in_task(data, fault):
+    for name in ("opt-out.txt", "labels.csv"):
+        (data / name).unlink()
+    if fault == "two readings":
+        (data / "dataset.json").unlink()
+        shutil.copytree(data / "masks", data / "labels/final")
+        (data / "masks").rename(data / "labels/draft")
+    else:
+        (data / "split.json").unlink()
+        texts = {"misspelt field": '{"setaside": ["scan102"]}', "broken JSON": '{"setAside": ["scan102",]}'}
+        (data / "dataset.json").write_text(texts[fault])
+    with pytest.raises(RefusedError, match="holds out cases") as refused:
+        WAYS["paths"](data)
+    assert "scan1" not in refused.value.detail
+
+
+def test_positions_are_not_taken_for_the_names_of_numbered_scans(data):
+    for name in ("split.json", "labels.csv"):
+        (data / name).unlink()
+    for path in list(data.glob("*/scan*.png")):
+        path.rename(path.with_stem(str(NAMES.index(path.stem))))
+    (data / "opt-out.txt").write_text("10")  # the third of the sorted files
+    with pytest.raises(RefusedError, match="cannot be enforced"):
+        federation_at(data).split(range(16), range(16))
+    assert federation_at(data).split(sorted(data.glob("images/*")), range(16)).training
+
+
+def test_a_withdrawn_patient_who_has_only_a_test_scan_is_left_out(data):
+    for name in ("split.json", "labels.csv"):
+        (data / name).unlink()
+    (data / "masks").rename(data / "labelsTr")
+    for name, path in zip(NAMES, files(data), strict=True):
+        folder = data / ("imagesTs" if name in LISTED["test"] else "imagesTr")
+        folder.mkdir(exist_ok=True)
+        path.rename(folder / f"{name}_0000.png")
+    for name in LISTED["test"]:
+        (data / f"labelsTr/{name}.png").unlink()
+    listed = [f"imagesTs/{name}.png" for name in LISTED["test"]]
+    describe(data, file_ending=".png", test=listed, patients={"scan100": "P777", "scan114": "P501"})
+    assert names_in(federation_at(data).split(sorted(data.glob("images*/*")), range(16)))["test"] == ["scan115"]
+
+
+def test_a_folder_that_only_the_program_can_read_keeps_its_own_lists(tmp_path):
+    (tmp_path / "split.json").write_text(json.dumps(LISTED))
+    assert federation_at(tmp_path).split([tmp_path / f"{name}.h5" for name in NAMES], NAMES).training
