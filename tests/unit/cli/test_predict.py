@@ -10,6 +10,7 @@ import sys
 from importlib import import_module
 from typing import get_args
 
+import nibabel
 import numpy as np
 import pytest
 from tests import releases
@@ -262,3 +263,20 @@ def test_expressions_in_a_bundle_are_not_evaluated(run, tmp_path):
 def test_every_task_has_a_module_that_predicts(task):
     function = import_module(f"fedward_cli.prediction.{task}").predict
     assert list(inspect.signature(function).parameters) == ["model", "options"]
+
+
+def test_sequences_on_two_grids_get_a_result_on_the_declared_one(tmp_path):
+    run = untrained(folders.a_plan(), tmp_path)
+    case = folders.brats_case(tmp_path / "new", 0)
+    for path in case.iterdir():  # an identity matrix gives no position
+        folders.save(path, voxels(path), nibabel.affines.from_matvec(np.eye(3), (5, 6, 7)))
+    (path,) = case.glob("*-t2w.nii.gz")
+    coarse = nibabel.load(path).slicer[::2, ::2]
+    nibabel.save(coarse, path)
+    (tmp_path / "new/dataset.json").write_text('{"resampleTo": "t2w"}')
+
+    assert predict(run, "new", "--out=out") == 0
+
+    (result,) = map(nibabel.load, (tmp_path / "out").glob("*.nii.gz"))
+    assert result.shape == coarse.shape
+    np.testing.assert_allclose(result.affine, coarse.affine)
