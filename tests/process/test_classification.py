@@ -1,6 +1,7 @@
 """`fedward run --target`, from a spreadsheet's table to predictions with each copy of the model."""
 
 import csv
+import hashlib
 import shutil
 from types import SimpleNamespace
 
@@ -8,16 +9,20 @@ import numpy as np
 import pytest
 from hack.dicom_files import write_series
 from PIL import Image
+from safetensors.numpy import load_file
 from sklearn.metrics import roc_auc_score
 from tests.process.in_process import fedward
 from tests.unit.cli.trained_models import predict
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.jobs.yaml_text import dump_all
+from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.records import read_result, read_rounds
 from fedward_imaging.training.pretrained import VARIABLE
 from fedward_protocol.classifier import show_threshold
+from fedward_server.export import reading
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
 
@@ -139,6 +144,26 @@ def test_a_hospitals_copy_predicts_the_same(study, tmp_path):
     assert predict(tmp_path / "kept", study.folder / "west", "--out", tmp_path / "results") == 0
     assert rows_of(tmp_path / "results/predictions.csv") == study.rows
     assert "on this site's validation cases: auc" in printed
+
+
+def test_no_copy_has_the_solvers_memory_and_each_digest_is_true(study, tmp_path):
+    run, fetched, kept = Folder(study.out), Folder(tmp_path / "fetched"), tmp_path / "kept"
+    printed = fedward("models", "get", "classification", "--from", run.gateway("south"), "--out", kept)
+    fetched.make()
+    shutil.copy(run.plan, fetched.plan)
+    with reading(run.aggregator, run.read_plan()) as left:
+        write_ended_job(fetched, 1, None, Ending("Completed", study.result.finished_at), left.history, left.model)
+        assert load_file(left.model)["solver.gradient"].any(), "further rounds need it"
+
+    model = study.result.model
+    for file in (run.model, fetched.model, kept / "model.safetensors"):
+        assert not [name for name in load_file(file) if name.startswith("solver.")]
+        assert hashlib.sha256(file.read_bytes()).hexdigest() == model.digest
+    assert read_result(fetched.out).model == model
+    assert any(f'"{model.announced_digest}"' in log.read_text() for log in run.audit("south").glob("*.jsonl"))
+    for text in (printed, (run.out / "model-card.md").read_text()):
+        assert model.digest in text
+        assert model.announced_digest in text
 
 
 def test_the_bundle_is_whole_and_takes_dicom_and_names_what_fails(study, tmp_path, monkeypatch, capsys):

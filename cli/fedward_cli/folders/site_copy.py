@@ -10,6 +10,8 @@ from typing import IO, Protocol
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.stripping import strip_weights
+from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.kept_models import CASES, FILES, LABELS, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
 from fedward_protocol.plan import Plan, explain_unreadable
@@ -20,6 +22,7 @@ SITE_MODEL = "site-model.safetensors"
 """The delivered model with this site's values of `model.local`."""
 
 _AGAIN = "run `fedward models get` again"
+_RESEND = "for a classifier's linear head, ask for `fedward models resend` or the folder `bundle` instead"
 
 
 class KeptFiles(Protocol):
@@ -31,6 +34,8 @@ class KeptFiles(Protocol):
 
 def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
     """Copy a kept model and check each file. The receipt, which is returned, is written last.
+
+    A linear head is copied without its solver's memory, which shows whose scans trained it.
 
     Args:
         store: the site's.
@@ -55,7 +60,9 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
                 store.copy(receipt, name, file)
             file.flush()
             if not _matches(Path(file.name), receipt.files[name]):
-                remedy = "add --weights with the researcher's copy" if name == MODEL else "use a backup with --from"
+                remedy = "use a backup with --from"
+                if name == MODEL and not _is_exact_head(out):
+                    remedy = "add --weights with the researcher's copy"
                 raise InputError(f"{name} is damaged in the site's store: it has another SHA-256; {remedy}")
     if CASES in receipt.files:
         _quote_formulas(out / CASES)
@@ -63,6 +70,10 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
     if LOCAL in receipt.files:
         _merge_local(out)
         receipt = with_written(receipt, out / SITE_MODEL)
+    if _is_exact_head(out):
+        for name in filter(receipt.files.__contains__, (MODEL, SITE_MODEL)):
+            strip_weights(out / name, out / name)
+            receipt = with_written(receipt, out / name)
     receipt.write(out)
     return receipt
 
@@ -93,13 +104,24 @@ def read_plan(folder: Path) -> Plan:
         raise InputError(f"{folder / PLAN}: {explain_unreadable(error)}") from error
 
 
+def _is_exact_head(folder: Path) -> bool:
+    try:
+        return has_exact_head(read_plan(folder))
+    except InputError:  # the model of a newer release is copied as it is
+        return False
+
+
 def _check_weights(receipt: Receipt, weights: Path | None) -> None:
     wanted = f"ask the researcher for {MODEL} from `fedward report {receipt.job.name}`"
     if weights is None and MODEL not in receipt.files:
         cause = receipt.problem or "the transfer has not ended"
-        raise InputError(f"the site has not received the weights ({cause}); {wanted}, and add --weights FILE")
+        raise InputError(
+            f"the site has not received the weights ({cause}); {wanted}, and add --weights FILE; {_RESEND}"
+        )
     if weights is not None and not _matches(weights, receipt.model):
-        raise InputError(f"--weights {weights}: is no file with the SHA-256 {receipt.model.sha256}; {wanted}")
+        raise InputError(
+            f"--weights {weights}: is no file with the SHA-256 {receipt.model.sha256}; {wanted}; {_RESEND}"
+        )
 
 
 def _is_usable(out: Path, receipt: Receipt) -> bool:

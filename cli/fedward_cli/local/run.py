@@ -42,7 +42,7 @@ from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Super
 from fedward_cli.local.tracker import check_installed, tracked
 from fedward_cli.observation import unchanged
 from fedward_cli.observation.observe import History, observe
-from fedward_cli.observation.outcome import Ending, deliver, result_of
+from fedward_cli.observation.outcome import Ending, deliver, result_of, with_delivered_file
 from fedward_cli.observation.progress import of_status, with_preparation
 from fedward_cli.records import (
     BASELINES,
@@ -488,6 +488,7 @@ class _Run:
     def _write(self, ending: Ending) -> Result:
         result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
         if ending.state == "Completed":
+            result = with_delivered_file(result, self.folder, self.attempt.plan)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)
         return write_result(self.folder.out, result.model_copy(update={"synthetic": self.is_synthetic}))
 

@@ -21,6 +21,8 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     """Yield the model's identity, its scores at this site, and how to use it."""
     plan = read_plan(folder)
     yield f"wrote {folder}: {receipt.job.name}, round {receipt.model.round}, SHA-256 {receipt.model.sha256}"
+    if (copied := receipt.files[MODEL].sha256) != receipt.model.sha256:
+        yield f"{MODEL} leaves out the solver's memory, which shows who trained it, so its SHA-256 is {copied}"
     yield from list(_scores(folder, plan.evaluation.metric)) or [f"{receipt.site} has no scores of this model"]
     for target in plan.data.targets or ():
         yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"

@@ -15,6 +15,7 @@ from typing import Any, Literal
 
 from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.folders.run import Attempt, Folder
+from fedward_cli.folders.stripping import strip_weights
 from fedward_cli.observation import losses, unchanged
 from fedward_cli.observation.evaluations import departures, evaluations_of, gaps
 from fedward_cli.observation.observe import History
@@ -256,8 +257,11 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
     source = fetched or folder.aggregator / "models" / f"{model.round:05d}.safetensors"
     if digest_file(source).digest != model.digest:
         raise RefusedError(Reason.WRONG_DIGEST, f"{source} is not round {model.round}'s model")
-    with source.open("rb") as file, replacing(folder.model) as copied:
-        shutil.copyfileobj(file, copied)
+    if has_exact_head(plan):  # further rounds take the solver's memory from the aggregator's own file
+        strip_weights(source, folder.model)
+    else:
+        with source.open("rb") as file, replacing(folder.model) as copied:
+            shutil.copyfileobj(file, copied)
     if plan.model.script:
         write_files(folder.out / "program", plan.model.script.paths())
     elif commands := commands_of(plan):
@@ -266,6 +270,15 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
         write_monai_bundle(folder, plan)
     whole = folder.model if plan.model.script else folder.bundle / WEIGHTS
     return sum(prod(spec.shape) for spec in Layout.read(whole).specs if spec.name not in PROFILES)
+
+
+def with_delivered_file(result: Result, folder: Folder, plan: Plan) -> Result:
+    """Return a result that describes the file that `deliver` has written, if that differs from the aggregator's."""
+    if result.model is None or not has_exact_head(plan):
+        return result
+    file = digest_file(folder.model)
+    fields = {"digest": file.digest.hex(), "nbytes": file.nbytes, "announced_digest": result.model.digest}
+    return result.model_copy(update={"model": result.model.model_copy(update=fields)})
 
 
 def write_ended_job(
@@ -309,5 +322,7 @@ def write_ended_job(
     ending = replace(ending, failure=failure, parameters=parameters)
     started_at = started_at or ending.finished_at or datetime.now(UTC)
     result = result_of(Attempt(plan, attempt), history, started_at, ending, image)
+    if model:
+        result = with_delivered_file(result, folder, plan)
     write_result(folder.out, result.model_copy(update={"fetched": True}))
     return write_report(folder.out)

@@ -95,6 +95,8 @@ class ModelRecord(Record):
     """SHA-256 of the safetensors file, hexadecimal."""
     nbytes: Count = 0
     parameters: Count = 0
+    announced_digest: str = Field("", exclude_if=lambda value: not value)
+    """SHA-256 in the job's status and the audit logs, if it differs: there, a linear head has its solver's memory."""
 
 
 class Network(Record):
