@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from fedward_cli.privacy.account import Account
 from fedward_cli.study import budgets
 from fedward_cli.study.subject import Subject
+from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.kept_models import DEFAULT_KEEP
 from fedward_protocol.plan import Study
@@ -69,7 +70,9 @@ def for_patients(subject: Subject, account: Account) -> list[Row]:
 
 def _recipients(account: Account) -> Iterator[str]:
     sent = ["what the model learns from your patients (updates)"] if account.sends_updates else []
-    if account.sends_updates and sends_profiles(account.plan):
+    if account.sends_updates and has_exact_head(account.plan):
+        sent.append("statistics of your scans that can show who took part and stay in the model")
+    elif account.sends_updates and sends_profiles(account.plan):
         sent.append("statistics of your scans that can hint at who took part and stay in the model")
     if account.sends_scores:
         groups = f", also by {' and '.join(account.allowance.subgroups)}" if account.sends_subgroups else ""

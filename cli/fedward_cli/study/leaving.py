@@ -9,6 +9,7 @@ from fedward_cli.privacy.account import Account
 from fedward_cli.privacy.wording import summed_sites
 from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND
 from fedward_node.gateway.quota import most_updates, most_validations, planned_validations
+from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy.score_noise import noisy_metrics
@@ -49,7 +50,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         how_often = _up_to(rounds, most_updates(plan))
         vote = ", with a vote on post-processing" if plan.training.largest_component else ""
         what = f"What the model has learnt here (the update){vote}"
-        if sends_profiles(plan):
+        if sends_profiles(plan) or has_exact_head(plan):
             what += f"; statistics of your scans, which stay in the model: {_profiles(plan)}"
         yield Leaving(what, how_often, _protection_of_updates(account), ("digest",), rounds)
         error = ", mean training error" if account.sends_training_error else ""
@@ -192,8 +193,11 @@ def _times(count: int) -> str:
 
 
 def _profiles(plan: Plan) -> str:
-    if plan.training.penalties:  # a linear head is fitted with them
-        return "exact means, variances and gradients of their features, which can show who took part"
+    if has_exact_head(plan):  # it is fitted with them, also where a policy allows no profiles
+        return "exact means, variances and gradients of their features. These and the updates can show who took part"
     if plan.training.coarse_profile:
-        return f"rounded means of {FEWEST_PROFILED_PATIENTS} or more patients, which can still hint at who took part"
+        return (
+            f"a few exact averages of validation cases, and rounded means of {FEWEST_PROFILED_PATIENTS} or more "
+            "patients, which can still hint at who took part"
+        )
     return "the model's mean confidence and, while your site has version 0.5, a covariance that shows who took part"

@@ -56,10 +56,16 @@ def test_the_sheet_admits_exact_counts_of_classes_for_the_jobs_that_the_strictes
 
 @pytest.mark.parametrize("has_profiles", [False, True])
 def test_both_sheets_name_the_profiles_that_a_job_sends(has_profiles):
-    plan = head()
+    plan = plan_for()
     training = plan.training.model_copy(update={"prediction_checks": has_profiles})
     sheets = as_html([review(subject(plan.model_copy(update={"training": training}), digest="a" * 64))])
     assert ["stay in the model" in each for each in sheets.split("Signature")] == [has_profiles] * 2
+
+
+@pytest.mark.parametrize(("plan", "is_exact"), [(head(), True), (private(1), False)])
+def test_both_sheets_name_the_exact_statistics_of_a_linear_head_without_profiles(plan, is_exact):
+    sheets = as_html([review(subject(plan, digest="a" * 64))])
+    assert ["can show who took part" in each for each in sheets.split("Signature")] == [is_exact] * 2
 
 
 def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
