@@ -197,7 +197,7 @@ def test_a_failure_of_a_program_is_reported_without_patient_data(tmp_path: Path)
     why = "KeyError in failing.py, line 8; the site's log has the details"
     assert ran.returncode == 1
     assert ran.stdout.count("Traceback") + ran.stdout.count("KeyError: 'patient 17'") == 1
-    assert f"north, south: {why}" in ran.stderr
+    assert f"warning: north: {why}" in ran.stderr
     result = json.loads((tmp_path / "out" / "result.json").read_text())
     assert (result["failure"]["reason"], result["problems"][0]["detail"]) == ("QuorumLost", why)
 

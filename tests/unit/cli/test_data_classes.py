@@ -96,7 +96,7 @@ def test_negatives_at_one_site_get_a_warning(command, tmp_path):
     assert (differences("north", "south"), differences("north", "east")) == ([], ["IntensitiesDiffer"])
 
 
-def test_a_run_gets_a_target_for_each_finding_and_says_how_it_read_each_site(tmp_path):
+def test_a_run_gets_a_target_for_each_finding_and_records_how_it_read_each_site(tmp_path):
     north = site(tmp_path / "north", seen=["fluid", "scar", "fluid|scar"] * 4)
     south = site(tmp_path / "south", seen=["fluid", "clear"] * 4)
     said = []
@@ -104,7 +104,8 @@ def test_a_run_gets_a_target_for_each_finding_and_says_how_it_read_each_site(tmp
     job = configure_job(Request(None, sites=[f"north={north}", f"south={south}"], targets=["seen"]).job(), said.append)
 
     assert job.job.spec.data.wanted_classes == {"fluid": ("0", "1"), "scar": ("0", "1")}
-    assert any(line.startswith("north: 12 scan files (*.png); classes: from labels.csv") for line in said)
+    assert job.site_data.inventory[0].startswith("north: 12 scan files (*.png); classes: from labels.csv")
+    assert set(job.site_data.inventory).isdisjoint(said)
     cases = find_classified(south, job.job.spec.data.wanted_classes).cases
     assert [case.classes for case in cases[:2]] == [{"fluid": "1", "scar": "0"}, {"fluid": "0", "scar": "0"}]
 
