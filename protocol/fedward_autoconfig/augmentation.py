@@ -14,11 +14,11 @@ _SLICES = {"probability": 0.7, "rotation": 20.0, "scaling": 0.25, "translation":
 _PARTS = {"probability": 0.3, "rotation": 15.0, "scaling": 0.15, "gamma": 0.3, "noise": 0.0, "intensity": 0.1}
 _FULL = {"probability": 0.2, "rotation": 30.0, "scaling": 0.3, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
 _OTHER_SCANNERS = {"noise": 0.1, "blur": 1.0}
-"""A long training has the time to learn from noisier and softer scans too, as nnU-Net's does."""
+"""The noise and blur that a long training adds to its augmentation, as nnU-Net does."""
 
 
 def _trains_on_parts(draft: Draft, geometry: Geometry | None) -> bool:
-    """Return whether a quick 3D network sees only parts of a scan, whose positions do not give a region away."""
+    """Return whether a quick job without differential privacy trains a 3D network on crops of under half a scan."""
     if geometry is None or not draft.is_quick or draft.is_private or draft.has_slice_network:
         return False
     return len(geometry.patch) == 3 and geometry.shows_a_part

@@ -34,12 +34,12 @@ class Requirement:
     """What a capability needs, and how a job asks for it.
 
     Attributes:
-        since: the first release that has it.
-        provider: the software that must be of that release or a later one.
-        subject: its name in a message, after "the job has".
-        field: the path of its setting, if the hub refuses a job that has the setting while a site is too old.
-        is_used: tells from the value of `field`, which is not None, whether the job needs the capability.
-        only_to_train: whether a job that only evaluates can do without it.
+        since: The first release that has the capability.
+        provider: The software that must be of the release `since` or a later one.
+        subject: The capability's name in a message, after "the job has".
+        field: The path of the job's setting that needs the capability. The hub refuses it if a site is too old.
+        is_used: Returns whether a value of `field`, which is not None, needs the capability.
+        only_to_train: Whether a job that only evaluates can do without the capability.
     """
 
     since: Release
@@ -99,9 +99,8 @@ class Obstacle:
     """Why a job cannot count on a capability.
 
     Attributes:
-        capability: the one that is affected.
-        cause: a clause that can follow "because".
-        remedy: an instruction.
+        cause: Why the capability is missing or unknown, as a clause that can follow "because".
+        remedy: What the user can do to get the capability.
         is_certain: False if the capability may be there. Rules then do not choose it, but the user may.
     """
 
@@ -122,11 +121,11 @@ class Capabilities:
 
     @classmethod
     def of_sites(cls, versions: Iterable[str], *, has_own_image: bool = False) -> Capabilities:
-        """Return what all of some sites can do.
+        """Return the capabilities that all sites with these versions have.
 
         Args:
-            versions: of the sites; empty text for one that has not reported any.
-            has_own_image: whether the job replaces their trainer image with one whose release is unknown.
+            versions: Each site's version of Fedward; empty text for a site that has not reported one.
+            has_own_image: Whether the job replaces the sites' trainer image with one whose release is unknown.
         """
         releases = [_release(version) for version in versions]
         return cls(tuple(found for each in Capability for found in _obstacles(each, releases, has_own_image)))

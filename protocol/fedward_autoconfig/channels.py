@@ -19,9 +19,9 @@ RGB = ["red", "green", "blue"]
 PICTURES = (GREY, RGB)
 """The channels of pictures without a dataset.json. Each kind can be read as the other."""
 _CHANNEL_DROPOUT = 0.15
-"""With three or four channels, over half of the crops stay complete."""
+"""The probability of leaving out each channel. With three or four, over half of the crops stay complete."""
 _NARROWEST_WINDOW = 50.0
-"""Hounsfield units. Uniform regions would otherwise be clipped to the same value as their surroundings."""
+"""The least width of a CT window in Hounsfield units, so that uniform regions still differ from their surroundings."""
 
 
 def has_channels(site: Statistics, modalities: Sequence[str]) -> bool:
@@ -36,7 +36,7 @@ def has_channels(site: Statistics, modalities: Sequence[str]) -> bool:
 
 
 def has_some_channels(site: Statistics, modalities: Sequence[str]) -> bool:
-    """Return whether a site has these channels, or only lacks some without having others that could be meant."""
+    """Return whether a site has at least one of `modalities`, and cannot have the rest under other names."""
     own = {channel_name(each.name) for each in site.channels}
     declared = own | set(site.incomplete_channels)
     wanted = {channel_name(name) for name in modalities}

@@ -26,28 +26,31 @@ _MOST_SLICES = {"quick": 24, "full": 48}
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
 _SECONDS_PER_PICTURE = 0.5
-"""The time on a slow CPU core, for the deadline."""
+"""The time that one picture takes on a slow CPU core. It sets the deadline of a round."""
 
 _PENALTIES = 7
 _STRONGEST_PENALTY = 3000
-"""Times the training cases. The weakest is a thousandth of it; scikit-learn's C then runs from 0.0003 to 0.3."""
+"""The strongest L2 penalty, multiplied by the number of training cases.
+
+The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3.
+"""
 _ROUNDS_PER_PENALTY = 20
 
 _FEWEST_PRIVATE_ROUNDS = 40
 _MOST_PRIVATE_ROUNDS = 200
 _LARGEST_RATE = 16
-"""For inputs of length 1. Larger steps would oscillate along the direction in which the features vary most."""
+"""The largest learning rate of a private head whose inputs have length 1. Larger steps would oscillate."""
 _PRIVATE_CLIP = 0.4
-"""Relative to the length of a case's input, so that only the gradients of cases that are still wrong are clipped."""
+"""The clipping norm as a share of the length of a case's input. Only the gradients of misclassified cases exceed it."""
 _PRIVATE_DISTANCE = 0.8
-"""The sum of all steps, relative to the signal-to-noise ratio of one release of the whole budget."""
+"""The total length of a private head's steps, as a multiple of the job's `signal_to_noise`."""
 
 _TRAINED_BLOCKS = 4
 _EPOCHS = 20
 _FEWEST_STEPS = 10
 """The fewest steps of the largest site in a round, because the optimiser starts each round without history."""
 _MEGABYTES_PER_PICTURE = 12
-"""For each block that trains, in single precision."""
+"""The memory that one picture takes in each block that trains, in single precision."""
 _AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
 
 
@@ -123,7 +126,7 @@ def _choose_network(draft: Draft, pool: Pool) -> Architecture:
 
 
 def _choose_size(draft: Draft, pool: Pool, architecture: Architecture) -> float:
-    """Choose `training.patch`, and return a case's number of slices, in pictures of the usual size."""
+    """Choose `training.patch`, and return how many pictures of 224 × 224 pixels one channel of a case amounts to."""
     size = [_SIDE, _SIDE]
     reason = "each picture is resized to the size that the backbone was trained on"
     if pool.dimensions == 3:
@@ -157,7 +160,10 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
 
 
 def _choose_private_head(draft: Draft, samples: list[int]) -> None:
-    """Choose from public numbers only: the budget, the numbers of patients, and the size of the head."""
+    """Choose a private head's rounds, clipping norm and learning rate.
+
+    They follow from public numbers only: the budget, the numbers of patients, and the size of the head.
+    """
     private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
     patients = sum(samples)
 

@@ -29,7 +29,10 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
 
 
 def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
-    """Let a job that only evaluates decide as the earlier model did. A classifier has no regions."""
+    """Give a job that only evaluates the earlier head's settings and thresholds.
+
+    Return False, which `TaskRules.inherit` takes to mean that the job shares no regions with the earlier model.
+    """
     _inherit_head(draft, earlier.plan)
     _check_head(draft, earlier.plan)
     if draft.only_evaluates and draft.can_use(Capability.THRESHOLD):
@@ -60,7 +63,7 @@ def _check_head(draft: Draft, earlier: Plan) -> None:
 
 
 def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
-    """Keep a classifier's decision rule. A job that trains changes the probabilities, so it needs a new one."""
+    """Copy the earlier model's threshold to each target that has none."""
     for position, target in enumerate(draft.get("data.targets")):
         threshold = earlier.threshold_of(position)
         if target.get("threshold") is None and threshold is not None:
@@ -69,7 +72,7 @@ def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
 
 
 def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> Iterator[str]:
-    """Warn if a job that only evaluates decides otherwise than the earlier model did."""
+    """Yield a warning for each target of an evaluation-only job whose threshold may differ from the earlier model's."""
     if plan.rounds.count or outputs(plan.data.targets or ()) != outputs(earlier.plan.data.targets or ()):
         return
     for position, target in enumerate(plan.data.targets or ()):

@@ -28,9 +28,9 @@ class Choice:
     """A derived setting.
 
     Attributes:
-        field: its path below `spec`, such as "training.patch".
-        value: as in JSON.
-        reason: why it has this value.
+        field: The setting's path below `spec`, such as "training.patch".
+        value: The chosen value, in the types of JSON.
+        reason: Why the rule chose this value.
     """
 
     field: str

@@ -25,9 +25,9 @@ class EarlierModel:
     """What is known about the weights of `model.initial`.
 
     Attributes:
-        plan: of the job that delivered them.
-        thresholds: of a classifier, by the key of a class; None if they were not recorded.
-        has_local_layers: whether the weights include a site's values of `model.local`.
+        plan: The plan of the job that delivered the weights.
+        thresholds: A classifier's decision thresholds, by the key of a class; None if they were not recorded.
+        has_local_layers: Whether the weights include a site's values of `model.local`.
     """
 
     plan: Plan
@@ -40,7 +40,10 @@ class EarlierModel:
         return tuple(sorted({site for ancestor in self.plan.lineage for site in ancestor.sites}))
 
     def threshold_of(self, position: int) -> float | None:
-        """Return the probability from which a target's second class is predicted; None if unknown, or it has more."""
+        """Return the probability from which the target at `position` is predicted as its second class.
+
+        Return None if the threshold is unknown, or the target has more than two classes.
+        """
         target = (self.plan.data.targets or ())[position]
         if self.thresholds is None or len(target.classes or ()) != 2:
             return target.threshold

@@ -77,7 +77,7 @@ def check_field(field: str) -> str:
     """Return a path if rules can name it. It may lead through a list, as "data.targets[0].threshold" does.
 
     Raises:
-        UnknownFieldError: they cannot.
+        UnknownFieldError: the path is not among `known_fields`.
     """
     if re.sub(r"\[\d+\]", "[]", field) not in known_fields():
         close = get_close_matches(field, known_fields(), n=1)
@@ -101,7 +101,7 @@ def read_field(spec: Mapping[str, Any], field: str) -> Any:
     """Return the value of a field in a spec as camelCase JSON, or None if it has none.
 
     Raises:
-        UnknownFieldError: as `keys_of`.
+        UnknownFieldError: rules cannot name the field, or it lies within a list.
     """
     value: Any = spec
     for key in keys_of(field):

@@ -12,25 +12,28 @@ from dataclasses import dataclass
 from fedward_protocol.plan import Network, Plan
 
 TRAINER_BYTES = 600 * 2**20
-"""A trainer and its program before the first scan, without the network."""
+"""The memory of a trainer and its program before the first scan is read, without the network."""
 MOST_VOXELS_AT_ONCE = 2**20
 """A larger scan is prepared in blocks."""
 
 _IMAGE = 4
-"""Bytes for each voxel of a channel. The following are also for each voxel."""
+"""The bytes for each voxel of one channel."""
 _BESIDE_IMAGE = 5
-"""The file's own values and the labels while a scan is read, and later its parts and its foreground."""
+"""The further bytes for each voxel: first the raw values and the labels, later the scan's parts and foreground."""
 _MEASURING = 7
-"""The masks and connected components of a survey."""
+"""The bytes for each voxel that a survey's masks and connected components take."""
 _AT_ONCE = 70
-"""MONAI's transforms, which resample in double precision."""
+"""The bytes for each voxel that MONAI's transforms take, which resample in double precision."""
 _SCORING = 20
-"""The masks of a region and a distance transform, for the scattered prediction of an untrained network."""
+"""The bytes for each voxel that a region's masks and a distance transform take, if the prediction is scattered."""
 _RESIZING = 5
 """Pixels written for each pixel of a resized picture: itself, and four in a copy of twice the width and height."""
 _READING_S = 100e-9
 _WRITING_S = 70e-9
-"""For each voxel of a compressed file and of the prepared scan, on one slow core."""
+"""The seconds on one slow core to write a voxel of a prepared scan.
+
+`_READING_S` is for a voxel of a compressed file.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,13 +50,13 @@ class ScanSize:
 
 @dataclass(frozen=True, slots=True)
 class Footprint:
-    """What one case takes.
+    """The memory, disk space and CPU time that one case takes.
 
     Attributes:
-        preparing: bytes of memory while it is read and prepared.
-        scoring: bytes of memory while it is scored.
-        disk: bytes in the cache.
-        cpu_s: seconds to read and prepare it.
+        preparing: The bytes of memory while the case is read and prepared.
+        scoring: The bytes of memory while the case is scored.
+        disk: The bytes of the prepared case in the cache.
+        cpu_s: The seconds to read and prepare the case.
     """
 
     preparing: int
@@ -63,7 +66,7 @@ class Footprint:
 
     @property
     def memory(self) -> int:
-        """The bytes without which the case cannot be used."""
+        """The peak memory for the case, in bytes."""
         return max(self.preparing, self.scoring)
 
 

@@ -12,7 +12,7 @@ from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.topology import Size
 
 _FEATURES_PER_GIB = {2: 127.5e6, 3: 140e6}
-"""Values in the feature maps of a batch, by dimensions: nnU-Net's calibration for mixed precision."""
+"""How many values of feature maps fit into a GiB, in 2D and 3D. This is nnU-Net's calibration for mixed precision."""
 _LARGEST_PATCH = {2: 2048**2, 3: 256**3}
 _QUICK_CROP_WORK = {2: 0.7e9, 3: 1.5e9}
 """Most arithmetic for one crop at quick effort, so that the budget lasts for enough steps."""
@@ -33,12 +33,12 @@ class Geometry:
     """The size of a training step.
 
     Attributes:
-        shape: voxels of the median scan after resampling.
-        patch: voxels of a crop.
-        batch_size: crops in a step.
-        outputs: of the network.
-        crop_work: cost of training on one crop, see `Topology.work`.
-        parameters: the size of the network; None if it is unknown.
+        shape: Voxels of the median scan after resampling.
+        patch: Voxels of a crop.
+        batch_size: Crops in a step.
+        outputs: The number of the network's output channels.
+        crop_work: Cost of training on one crop, see `Topology.work`.
+        parameters: The size of the network; None if it is unknown.
     """
 
     shape: Size
@@ -102,7 +102,7 @@ def follow_picture_size(draft: Draft, pool: Pool) -> None:
     """Choose `training.resize` for a job that sets `training.pictureSize`.
 
     Raises:
-        ConfigurationError: the data or other fields rule that out.
+        ConfigurationError: the data are volumes, or the job sets a spacing or turns resizing off.
     """
     if draft.get("training.pictureSize") is None:
         return
@@ -117,7 +117,7 @@ def check_dimensions(draft: Draft, pool: Pool) -> None:
     """Check that a given patch and spacing have the data's number of axes.
 
     Raises:
-        ConfigurationError: they have not.
+        ConfigurationError: the patch or the spacing has another number of axes.
     """
     for field in ("training.patch", "training.spacing"):
         if draft.get(field) is not None and len(draft.get(field)) != pool.dimensions:
@@ -176,7 +176,7 @@ def _largest_patch(
 
 
 def _shrinking_views(shape: Size, spacing: Sequence[float]) -> Iterator[Size]:
-    """Yield ever smaller sizes that tend to the scan's proportions, starting from its part within a large cube."""
+    """Yield candidate patch sizes, the largest first. Each shortens the axis that covers most of the scan."""
     cube_mm = (_LARGEST_PATCH[len(shape)] * math.prod(spacing)) ** (1 / len(shape))
     view = [min(length, math.ceil(cube_mm / step), _LONGEST_EDGE) for length, step in zip(shape, spacing, strict=True)]
     yield tuple(view)

@@ -1,6 +1,6 @@
-"""Give a job the preparation of the model that it starts from: weights mean little without it.
+"""Give a job the network and preprocessing of the model that it starts from, so that the weights fit.
 
-The command line and the hub both apply `inherit`, before any automatic rule. What it adds counts as given to them.
+The command line and the hub both apply `inherit` first. The automatic rules treat what it adds as set by the user.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 _ARGUMENTS_OF_AXES = ("spatial_dims", "slice_axis", "mirror_axis")
 _ARGUMENTS_OF_TRAINING = ("trained_blocks",)
-"""These change no prediction."""
+"""The arguments of a network that affect only its training, and not its predictions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +91,9 @@ def inherit(
 
 
 def inherit_targets(draft: Draft, plan: Plan) -> None:
-    """Give a job without targets those of an earlier plan, and give its classes to the targets that list none.
+    """Copy an earlier plan's targets to a job that has none, and their classes to targets that list no classes.
 
-    Outputs have only positions. A job that trains may still have other targets or classes.
+    A model's outputs are matched to classes by position. A job that trains may still have other targets or classes.
 
     Raises:
         ConfigurationError: classes are in another order, or a job that only evaluates has other targets or classes.
@@ -161,7 +161,7 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
 
 
 def _may_have(draft: Draft, task: BuiltInTask) -> bool:
-    """Return whether a job has a task, or leaves its task open."""
+    """Return whether a job has the built-in `task`, or has no setting yet that decides its task."""
     if draft.get("model.script") is not None or draft.get("model.bundle") is not None:
         return False
     is_open = not any(draft.get(field) for field in ("model.task", "data.targets", "data.regions"))

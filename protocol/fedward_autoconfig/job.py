@@ -43,17 +43,17 @@ def configure(
     """Complete a job of a built-in task.
 
     Args:
-        statistics: by site; their order does not matter.
-        given: the job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
+        statistics: The statistics of each site's data set, by the site's name. Their order does not matter.
+        given: The job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
         effort: "quick" for minutes on a CPU, "full" for a long training on GPUs.
-        task: the job's, as a plan names it.
-        memory_gib: memory for a training step at each site.
-        capabilities: what the job can count on; the rules choose no setting that needs more.
-        has_sites_of_0_2: an older way to limit `capabilities` to those of a site of version 0.2.
-        has_sites_of_0_3: the same for version 0.3.
-        has_pretrained: whether pretrained weights are available for the first model.
-        starts_from_resnet: whether the weights of `model.initial` are known to be those of a ResNetUNet.
-        kept: fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
+        task: The job's built-in task; None stands for segmentation, as in a plan.
+        memory_gib: Memory for a training step at each site.
+        capabilities: What the job can count on; the rules choose no setting that needs more.
+        has_sites_of_0_2: An older way to limit `capabilities` to those of a site of version 0.2.
+        has_sites_of_0_3: An older way to limit `capabilities` to those of a site of version 0.3.
+        has_pretrained: Whether pretrained weights are available for the first model.
+        starts_from_resnet: Whether the weights of `model.initial` are known to be those of a ResNetUNet.
+        kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.

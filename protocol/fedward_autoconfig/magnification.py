@@ -13,13 +13,13 @@ from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
 
 _CLEAR_RATIO = 1.5
-"""The sites' patients differ, so a smaller ratio of thicknesses shows nothing."""
+"""The ratio of label thicknesses between sites that shows different scales. Patients alone can cause a smaller one."""
 
 
 def differs_in_resolution(regions: Regions | None, pool: Pool) -> bool:
     """Return whether the sites' labels get clearly more alike in thickness if all pictures have one size.
 
-    If only some sites have a spacing, none suits all. It is then enough that the labels are alike at one size.
+    If only some sites record a spacing, it is enough that the labels are alike in thickness at one size.
     """
     in_pixels = _spread(regions, pool, lambda site: site.spacing)
     in_pictures = _spread(regions, pool, lambda site: site.extent)
@@ -62,6 +62,6 @@ def _spread(regions: Regions | None, pool: Pool, unit: Callable[[Statistics], tu
 
 
 def _before_rounding(thickness: float) -> tuple[float, float]:
-    """Return the range of values that a site shares as this one, with one digit: 9.5 to 15 for 10."""
+    """Return the range of values that round to `thickness` at one significant digit, such as 9.5 to 15 for 10."""
     digit = 10.0 ** math.floor(math.log10(thickness))
     return max(thickness - digit / 2, 0.95 * digit), thickness + digit / 2

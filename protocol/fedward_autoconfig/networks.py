@@ -14,9 +14,9 @@ from fedward_protocol.plan.deep_supervision import HEADS, MOST_STAGES
 from fedward_protocol.plan.model import SLICE_NETWORKS
 
 FULL_FILTERS = 32
-"""Of a DynUNet's first stage at full effort."""
+"""The number of filters in a DynUNet's first stage at full effort."""
 _FEWEST_STAGES = 3
-"""DynUNet refuses fewer."""
+"""The fewest stages that MONAI's DynUNet accepts."""
 _OVERHEADS = {
     "AttentionUnet": 1.5,
     "BasicUNet": 1.0,
@@ -150,7 +150,7 @@ def _name(draft: Draft) -> str:
 
 
 def _width(draft: Draft, dimensions: int) -> tuple[int, int]:
-    """Return the filters of the first stage, and the most of any."""
+    """Return the number of filters in a DynUNet's first stage, and the upper limit for its deeper stages."""
     if draft.is_quick:
         return 8, 64
     if draft.is_private:

@@ -10,7 +10,7 @@ from fedward_autoconfig.draft import ConfigurationError, show_names
 from fedward_protocol.datasets.statistics import Statistics
 
 _MASKED_BELOW = 0.75
-"""Share of a scan within the box of non-zero voxels below which its background counts as removed, as in nnU-Net."""
+"""A background counts as removed if the box of non-zero voxels is a smaller share of the scan, as in nnU-Net."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ def _check(sites: Mapping[str, Statistics]) -> None:
 
 
 def _spacings(sites: Iterable[Statistics], axis: int) -> list[tuple[float, int]]:
-    """Let each shared percentile stand for the tenths of a site's cases that are nearest to it."""
+    """Return each site's fine, median and coarse spacing along an axis, weighted by the cases that each stands for."""
     return [
         (spacing[axis], tenths * site.cases)
         for site in sites

@@ -10,7 +10,7 @@ from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.label_values import matching_labels
 
 _FEWEST_CASES = 30
-"""If none of so many cases has a second piece, fewer than a tenth of all have one, with 95 % confidence."""
+"""The fewest cases that must show a region in one piece. Then, with 95 % confidence, it is so in 90 % of all cases."""
 
 
 def choose_postprocessing(draft: Draft, pool: Pool) -> None:

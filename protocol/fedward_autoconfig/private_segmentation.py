@@ -34,17 +34,17 @@ _FIELDS_OF_OTHER_NETWORKS = (
 _UNET_PARAMETERS = 500_000
 _ROUNDS = 40
 _FEWEST_ROUNDS = 15
-"""A round is one step, and fewer do not reach a useful head."""
+"""The fewest rounds for which the rules choose a probe. A round is one step, and fewer steps give no useful head."""
 _MOMENTUM = 0.8
 _DISTANCE = 3.0
-"""The sum of all steps, relative to the signal-to-noise ratio of one release of the whole budget."""
+"""The total length of the head's steps, as a multiple of the job's `signal_to_noise`."""
 _LARGEST_RATE = 6.0
 _SECONDS_PER_CROP = 0.5
-"""The time on a slow CPU core, for the deadline."""
+"""The time that one crop takes on a slow CPU core. It sets the deadline of a round."""
 
 
 def uses_probe(draft: Draft, pool: Pool) -> bool:
-    """Return whether the job trains a probe: because it names one, or because that is its best private model."""
+    """Return whether the job trains a DINOv2Probe, because it names one or because that is its best private model."""
     if draft.get("model.network") is not None:
         return draft.has_probe
     if not (draft.has_pretrained and draft.can_use(Capability.PROBE)):
@@ -70,7 +70,7 @@ def _affords_a_unet(draft: Draft, pool: Pool) -> bool:
 
 
 def configure_probe(draft: Draft, pool: Pool, channels: int, outputs: int, memory_gib: float) -> None:
-    """Complete a job whose channels and regions are chosen."""
+    """Choose the network, crops and schedule of a DINOv2Probe. The job's channels and regions are chosen already."""
     reason = "every trained parameter receives noise, so only a linear head on frozen features trains and travels"
     draft.choose("model.network.name", DINOV2_PROBE, reason)
     draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
@@ -91,7 +91,7 @@ def configure_probe(draft: Draft, pool: Pool, channels: int, outputs: int, memor
 
 
 def _choose_steps(draft: Draft, samples: list[int]) -> int:
-    """Choose the number of steps and their length, and return their number."""
+    """Choose the loss, rounds, momentum and learning rate of a probe, and return the number of rounds."""
     draft.choose("training.loss", "DiceCE", "the length of the steps was chosen with this loss")
     rounds = max(1, draft.choose("rounds.count", _ROUNDS, "each is one step on all patients"))
     reason = "momentum averages the noise of several rounds"

@@ -13,12 +13,12 @@ _LEAST_WEIGHT_CAP = 1024
 
 
 def signal_to_noise(draft: Draft, samples: Sequence[int], rounds: int) -> float:
-    """Return the longest possible sum over all patients, over the deviation of its noise if it took the whole budget.
+    """Return the signal-to-noise ratio of the patients' summed gradients, if one release took the job's whole budget.
 
     Args:
-        draft: a private job.
-        samples: the training patients of each site.
-        rounds: their number, unless the job has one.
+        draft: A job with differential privacy.
+        samples: The number of training patients at each site.
+        rounds: The number of rounds to assume if the job has no `rounds.count`.
     """
     private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
     noisy_sites: float = len(samples)

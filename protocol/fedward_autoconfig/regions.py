@@ -18,7 +18,7 @@ from fedward_protocol.plan import MOST_METRICS, needed_metrics
 
 _LONGEST_NAME = 32
 _BRATS_LABELS = {"wt": ("whole tumour", "oedema"), "tc": ("tumour core", "core"), "et": ("enhancing",)}
-"""Names of the label that stays visible of each region when the next one is painted over it."""
+"""For each BraTS region, the possible names of the label that lies in it but outside the next smaller region."""
 _WITHOUT_DECOMPOSITION = str.maketrans({"ß": "ss", "æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ı": "i"})
 
 Regions = Mapping[str, Sequence[str]]
@@ -88,7 +88,10 @@ def _declared(pool: Pool) -> Regions:
 
 
 def _painted_values(regions: Regions, pool: Pool) -> dict[str, int]:
-    """Return the largest site's values. Only a site whose labels overlap shows which must cover which."""
+    """Return each region's value in the largest site's label maps, in the order in which regions are painted.
+
+    The order comes from a site whose labels overlap, if there is one.
+    """
 
     def at(site: Statistics) -> dict[str, int]:
         return paint_regions(regions, {label.name: label.value for label in site.labels})
@@ -143,7 +146,10 @@ def _check_labels(regions: Regions, pool: Pool) -> None:
 
 
 def name_regions(labels: Sequence[LabelStatistics], beside: Iterable[str] = ()) -> list[str]:
-    """Return valid names that differ in more than case; the label's value tells apart those that would not."""
+    """Return a valid region name for each label.
+
+    The label's value is appended if the name would clash with another one or with one in `beside`, ignoring case.
+    """
     stems = [_ascii_name(label) for label in labels]
     counts = Counter(stem.lower() for stem in ["background", *beside, *stems])
     taken = set(counts)

@@ -15,9 +15,9 @@ from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.base import LONGEST_SIDE
 
 _LEAST_CEILING = 0.9
-"""A plan warns about labels whose masks keep less."""
+"""A plan warns about a label whose true masks keep a lower Dice after resampling."""
 _ROUNDED_TO_ONE = 0.997
-"""What a shared Dice of 1.00 stands for."""
+"""The Dice that is assumed if a site reports the rounded value 1.00."""
 
 Regions = Mapping[str, Sequence[str]]
 
@@ -27,9 +27,9 @@ class Grid:
     """The grid that scans are brought onto.
 
     Attributes:
-        spacing: as `training.spacing`.
-        size: in its place, the pixels that every picture is resized to.
-        slice_axis: of a network for slices; along it, each scan keeps its own spacing.
+        spacing: The millimetres between voxels, as in `training.spacing`.
+        size: The pixels that every picture is resized to. It replaces `spacing`.
+        slice_axis: The axis along which a 2D network slices a volume. Along it, each scan keeps its own spacing.
     """
 
     spacing: Sequence[float] | None = None
@@ -37,7 +37,7 @@ class Grid:
     slice_axis: int | None = None
 
     def coarsening(self, site: Statistics) -> float:
-        """Return the mean factor on the spacing of a site's two finest axes, of those that are resampled."""
+        """Return how many times coarser the grid is than a site's scans, along their two finest resampled axes."""
         resized = [length / pixels for length, pixels in zip(site.extent, self.size or (), strict=False)]
         steps = resized or self.spacing or site.spacing
         if len(steps) != len(site.spacing):  # such a job is refused for its dimensions
@@ -57,7 +57,7 @@ def trained_labels(regions: Regions | None, site: Statistics) -> Iterator[LabelS
 
 
 def ceilings(regions: Regions | None, sites: Iterable[Statistics], grid: Grid) -> dict[str, float]:
-    """Return the Dice that each label keeps at the site where it keeps least, the lowest first.
+    """Return the Dice of each label's true masks after resampling to `grid`, at the worst site and the lowest first.
 
     Labels of which no site shares that measure are left out.
     """
@@ -71,7 +71,7 @@ def ceilings(regions: Regions | None, sites: Iterable[Statistics], grid: Grid) -
 
 
 def state_ceilings(draft: Draft, pool: Pool) -> None:
-    """Add each label's ceiling to the reason for the spacing or the resizing, unless nothing gets coarser."""
+    """Add the Dice that the true masks keep to the stated reason for the spacing or resizing, if scans get coarser."""
     resizes = draft.get("training.resize")
     across = Network.model_validate(draft.get("model.network") or {}).slice_axis(pool.dimensions)
     size = draft.get("training.pictureSize") or draft.get("training.patch")

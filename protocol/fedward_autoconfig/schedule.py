@@ -20,29 +20,29 @@ from fedward_protocol.window_sizes import FITTED_OVERLAP, OVERLAP, fitted_size, 
 _QUICK_WORK = 4.2e12
 """Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
 _MOBILENET_WORK = 1.6e12
-"""Its steps are so cheap that it learns as much from this."""
+"""The budget that replaces `_QUICK_WORK` for a MobileNetUNet, whose steps are cheaper."""
 _MUON_WORK = 1e12
-"""With Muon, a pretrained MobileNet learns as much from this."""
+"""The budget that replaces `_QUICK_WORK` for a pretrained MobileNetUNet with Muon, which needs fewer steps."""
 _MUON_ROUND_STEPS = 12
-"""Rounds are shorter in the same proportion."""
+"""The fewest steps of the largest site in a round with Muon. Rounds shrink in proportion to the budget."""
 _SHORTEST_ROUND = 5
 """Fewest steps of a site in a round, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
-"""Enough for a 3D network that sees most of a scan in each crop."""
+"""The budget that replaces `_QUICK_WORK` for a 3D network that sees most of a scan in each crop."""
 _FULL_STEPS = 250_000
 """Steps of all sites together at full effort: as many as nnU-Net takes."""
 _PRIVATE_EPOCHS = 50
-"""With differential privacy, each further epoch adds noise or ε."""
+"""The most epochs with differential privacy, where each further epoch adds noise or ε."""
 _HEAD_EPOCHS = 15
-"""A linear head gains nothing from more."""
+"""The most epochs of a private linear head, which gains nothing from more."""
 _EVALUATION_SHARE = 0.1
 """The share of the training's arithmetic for the evaluations before the last."""
 _FEWEST_EVALUATIONS = 5
 """The fewest evaluations of trained models, so that there is progress to show and a model to select."""
 _SCORING_WORK = 20.0
-"""For each output and voxel of the original grid: resampling and metrics."""
+"""The cost of resampling and scoring a prediction, for each output and each voxel of the original grid."""
 _WORK_PER_CASE = 2e8
-"""Whatever its size: single windows use a CPU poorly, and distances between surfaces take time."""
+"""The fixed cost of evaluating a case: single windows use a CPU poorly, and distances between surfaces take time."""
 _MOST_EPOCHS = 1000
 _MOST_RATE = 5e-3
 _MOST_MOMENTUM = 0.6
@@ -52,16 +52,16 @@ _MOMENTUM_ROUNDS = 15
 
 @dataclass(frozen=True, slots=True)
 class _Recipe:
-    """The constants of an effort.
+    """The constants of the schedule at quick or at full effort.
 
     Attributes:
-        learning_rate: of Adam and AdamW.
-        decay: of the learning rate.
-        passes: most times that the crops cover the data; it shortens the training of small data sets.
-        rounds: their number, if that leaves `round_steps` for each.
-        round_steps: fewest steps of the largest site in a round.
-        work_per_second: of a slow machine, for the deadline.
-        longest_round: most steps of all sites in a round, so that enough rounds are left for momentum at the server.
+        learning_rate: The learning rate of Adam and AdamW.
+        decay: The name of the learning rate's schedule.
+        passes: Most times that the crops cover the data; it shortens the training of small data sets.
+        rounds: The intended number of rounds. A job gets fewer if a round would be shorter than `round_steps`.
+        round_steps: Fewest steps of the largest site in a round.
+        work_per_second: The speed of a slow machine, in the unit of `Topology.work`. It sets a round's deadline.
+        longest_round: Most steps of all sites in a round, so that enough rounds are left for momentum at the server.
     """
 
     learning_rate: float
@@ -198,7 +198,7 @@ def _starts_from_mobilenet(draft: Draft) -> bool:
 
 
 def _uses_muon(draft: Draft) -> bool:
-    """Return whether the job is of the kind for which Muon was measured, and names no other optimiser."""
+    """Return whether the job trains a pretrained MobileNetUNet without noise, and names no optimiser but Muon."""
     is_open = draft.get("training.optimizer.name") in (None, "Muon")
     return is_open and _starts_from_mobilenet(draft) and not draft.has_noise
 
@@ -232,7 +232,7 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
 
 
 def _evaluation_work(draft: Draft, pool: Pool, geometry: Geometry) -> float:
-    """Return the cost of one case: its scores, and its windows, whose voxels cost a third of those of training."""
+    """Return the cost of predicting and scoring one case. Predicting a crop costs a third of training on it."""
     is_fitted = draft.has_slice_network and draft.get("training.fitWindows")
     overlap = FITTED_OVERLAP if is_fitted else OVERLAP
     windows = 1.0

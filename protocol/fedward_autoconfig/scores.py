@@ -17,9 +17,7 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
     """Choose `evaluation.noise`, and with it `evaluation.every`, once the rounds are known.
 
     Args:
-        draft: the job.
-        task: its built-in task.
-        patients: the training patients of the largest site.
+        patients: The number of training patients at the largest site.
     """
     if draft.is_private and _can_add_noise(draft, task):
         private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
@@ -51,7 +49,7 @@ def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
 
 
 def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:
-    """Return whether all gateways can add it, and the job's metric can leave with noise."""
+    """Return whether all gateways can add noise to scores, and the job has a trained model and a suitable metric."""
     metric = metric_name(draft.get("evaluation.metric") or task.default_metric)
     regions = tuple(Data.model_validate(draft.get("data")).regions or ())
     is_trained = bool(draft.get("rounds.count") or draft.get("model.initial"))
@@ -59,7 +57,7 @@ def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:
 
 
 def _least_mu(draft: Draft, task: BuiltInTask, patients: int) -> float:
-    """Return about the μ of training with a fixed noise where it is least: at the largest site."""
+    """Estimate the Gaussian-DP μ of training with a fixed noise multiplier at the largest site, where μ is smallest."""
     training = Training.model_validate(draft.get("training"))
     assert training.differential_privacy is not None
     multiplier = training.differential_privacy.noise_multiplier

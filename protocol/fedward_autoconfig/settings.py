@@ -1,4 +1,4 @@
-"""What the rules of a task check of an explicit job."""
+"""The sections of a job that a task checks for conflicting settings."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ class Settings:
     """The sections of a job that does not have a plan yet.
 
     Attributes:
-        rounds: its `rounds.count`.
-        patience: its `rounds.patience`.
+        rounds: The job's `rounds.count`.
+        patience: The job's `rounds.patience`.
     """
 
     model: Model

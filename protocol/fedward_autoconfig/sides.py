@@ -105,7 +105,7 @@ def sided_axes(label_names: Iterable[str]) -> frozenset[int]:
 
 
 def _words(name: str) -> list[str]:
-    """Split Kidney_L, kidneyL and LKidney alike."""
+    """Split a name such as Kidney_L, kidneyL or LKidney into words in lower case and without accents."""
     text = "".join(letter for letter in unicodedata.normalize("NFKD", name) if not unicodedata.combining(letter))
     text = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", " ", text)
     return re.findall(r"[a-zøłı]+|[^\W\d_a-z]+", text.lower())

@@ -19,17 +19,23 @@ from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNE
 _THICK_SLICES = 2
 """Ratio of spacings from which neighbouring slices differ so much that a short training gains little from them."""
 _MOST_VOXELS_IN_3D = 64**3
-"""Of a larger scan, an affordable 3D crop shows less than a quarter, and its network marks healthy tissue."""
+"""The largest scan that suits a 3D network at quick effort.
+
+An affordable crop shows under a quarter of a larger one.
+"""
 _MOST_THICK_SLICES = 32
-"""A longer stack, such as a CT of the abdomen, gives a 3D network on a GPU the context that a slice lacks."""
+"""The most thick slices that suit a 2D network at full effort. A longer stack gives a 3D network useful context."""
 _MULTIPLE = 16
-"""The network halves a slice four times."""
+"""A crop's sides must be multiples of this, because the network halves a slice four times."""
 _SMALLEST_SIDE = 4 * _MULTIPLE
 _CROP_PIXELS = {"quick": 128**2, "full": 512**2}
 _KEPT_DICE = 0.985
 """Resampling leaves every label's masks this Dice, if the limits on crops allow it."""
 _FEWEST_PIXELS_ACROSS = 8
-"""A thinner label is not shrunk if its site does not measure what that costs, and is enlarged if a slice is small."""
+"""The thickness in pixels that a label should keep.
+
+It limits shrinking where a site has not measured the loss of Dice. Small slices are enlarged to approach it.
+"""
 _MOST_ENLARGEMENT = 1.5
 _CROPS_PER_SLICE = 8
 """A crop shows at least an eighth of a slice, so that the network sees the surroundings. Thin labels need less."""
@@ -37,13 +43,16 @@ _THICKNESSES_PER_CROP = 8
 """Labels count as thin if a crop is this many times as wide as the thickest of them."""
 _MOST_CROPS_PER_SLICE = 64
 _MOST_CROPS_PER_SCAN = 600
-"""A short training would see too little of larger scans, and spend its time on scoring them."""
+"""The most crops that a resampled scan may need.
+
+With more, a short training would see too little and score too long.
+"""
 _FINER = 1.02
-"""Ratio of neighbouring spacings in the search."""
+"""The factor by which each step of the search makes the spacing finer."""
 _LEAST_VIEW = 0.8
 """The share of a slice's side that a crop shows after enlarging."""
 _NOTABLE_RATIO = 1.2
-"""Of spacings; for less, a scan is not resampled."""
+"""The ratio from which two spacings count as different. A scan is not resampled for a smaller change."""
 _SHRINKING = 1.2
 """Ratio of pixels from which resizing counts as making a picture smaller."""
 _BATCH_SIZE = 8
@@ -51,7 +60,10 @@ _PRIVATE_BATCH_SIZE = 16
 _FEATURES_PER_PIXEL = 210
 _WORK_PER_PIXEL = {RESNET_UNET: 12_600, MOBILENET_UNET: 4_400, DINOV2_PROBE: 0}
 _WORK_PER_OUTPUT = 150
-"""Both are in the unit of `Topology.work`, and follow the CPU time of a step rather than its arithmetic."""
+"""The cost of each output for each pixel, on top of `_WORK_PER_PIXEL`.
+
+Both costs are in the unit of `Topology.work`, and follow the CPU time of a step rather than its arithmetic.
+"""
 
 
 def uses_slices(draft: Draft, pool: Pool) -> bool:
@@ -304,7 +316,10 @@ def _thicknesses(draft: Draft, pool: Pool) -> list[float]:
 
 
 def _coarsest_step(draft: Draft, pool: Pool, plane: Sequence[int], whole: float) -> float:
-    """Return the largest spacing that keeps all labels, from `whole`, at which a crop shows a slice, to the limits."""
+    """Return the largest spacing within a slice that preserves all labels, as far as the limits on crops allow.
+
+    The search starts at `whole`, the spacing at which one crop shows a whole slice, and tries ever finer spacings.
+    """
     slices = math.prod(length for axis, length in enumerate(pool.shape(pool.spacing)) if axis not in plane)
     affordable = whole / math.sqrt(min(_MOST_CROPS_PER_SLICE, _MOST_CROPS_PER_SCAN / slices))
     thickest = max(_thicknesses(draft, pool), default=math.inf)

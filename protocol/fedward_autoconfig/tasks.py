@@ -27,7 +27,7 @@ from fedward_protocol.tasks import BuiltInTask, TaskName
 
 @dataclass(frozen=True, slots=True)
 class TaskRules:
-    """One task's row.
+    """The functions that complete and check the jobs of one built-in task.
 
     Attributes:
         configure: completes an automatic job, given the sites' statistics and a training step's memory in GiB.
@@ -67,5 +67,5 @@ _ROWS: Mapping[TaskName, TaskRules] = {
 
 
 def rules_of(task: BuiltInTask) -> TaskRules:
-    """Return a task's row."""
+    """Return the functions that complete and check a task's jobs."""
     return _ROWS[task.name]

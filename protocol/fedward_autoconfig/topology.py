@@ -25,10 +25,10 @@ class Topology:
     """A U-Net with two convolutions in each stage of its encoder and decoder.
 
     Attributes:
-        strides: with which each stage is entered.
-        kernels: of each stage.
-        filters: of each stage.
-        overhead: factor on memory and arithmetic, where it stands for a network of another kind.
+        strides: The stride of each stage's first convolution.
+        kernels: The kernel size of each stage.
+        filters: The number of filters of each stage.
+        overhead: The factor on memory and arithmetic if this U-Net approximates a network of another kind.
     """
 
     strides: Sequence[Size]
@@ -85,9 +85,9 @@ def plan_strides(patch: Size, spacing: Sequence[float], *, exact: bool) -> list[
     """Halve the finest axes, stage by stage, until the feature maps are small.
 
     Args:
-        patch: voxels.
-        spacing: their distances.
-        exact: whether the patch is final, so that an odd length cannot be halved.
+        patch: The size of a crop in voxels.
+        spacing: The distance between voxels along each axis.
+        exact: Whether the patch is final, so that an odd length cannot be halved.
     """
     axes = range(len(patch))
     strides = [(1,) * len(patch)]
@@ -107,7 +107,7 @@ def plan_strides(patch: Size, spacing: Sequence[float], *, exact: bool) -> list[
 
 
 def plan_kernels(strides: Sequence[Size], spacing: Sequence[float]) -> list[Size]:
-    """Convolve across thick slices only from the stage at which the other axes are about as coarse."""
+    """Return each stage's kernel size. It is 1 across thick slices until the other axes are about as coarse."""
     kernels = []
     steps = list(spacing)
     for stride in strides[:-1]:

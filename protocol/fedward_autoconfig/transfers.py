@@ -17,7 +17,7 @@ _LARGE_MODEL = 2_500_000
 _TRANSFER_SHARE = 0.1
 """Transfers may take this share of the time in training steps."""
 _FEWEST_ROUNDS = 60
-"""The sites' models drift apart during a round, so a GPU rather waits than have them averaged less often."""
+"""Transfers never limit a job to fewer rounds than this, because the sites' models drift apart in long rounds."""
 _BYTES_UP_AND_DOWN = {"fp16": (2, 4), "bf16": (2, 2), "int8": (1.02, 1.02)}
 _EXACT_BYTES = 4
 
@@ -42,7 +42,10 @@ def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> in
 
 
 def _large_model(draft: Draft, geometry: Geometry) -> int | None:
-    """Return the number of parameters if these rules apply to the job."""
+    """Return the number of parameters of a large model that trains whole, at full effort and without privacy measures.
+
+    Return None for any other job, whose transfers these rules leave alone.
+    """
     # Noise, filters and the range of secure aggregation suit the change of a usual round. Masks cannot be rounded.
     is_protected = draft.has_noise or draft.filters or draft.get("aggregation.secure")
     sends_less = draft.only_evaluates or draft.get("model.trainable") is not None
