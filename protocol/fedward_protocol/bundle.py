@@ -21,7 +21,7 @@ def read_bundle(folder: Path) -> dict[str, str]:
     Weights, images, documentation and lists of cases are left out.
 
     Returns:
-        Text by key.
+        The text of each file, by its key in the ConfigMap.
 
     Raises:
         RefusedError: BUNDLE_INVALID: there is no configuration, or the files are too large.

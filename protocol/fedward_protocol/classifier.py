@@ -18,14 +18,14 @@ from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
 
 FIRST_STEP = 3
-"""The round in which an exact head first moves. Those before average the features' statistics, and a first gradient."""
+"""The round of L-BFGS's first step on a linear head. Earlier rounds average the features' statistics and a gradient."""
 SOLVER = "solver."
 """The prefix of a linear head's tensors that only training needs."""
 HEAD_TENSORS = ("head.", "features.", "squares.", SOLVER)
 """The prefixes of all tensors of a linear head."""
 METRICS = ("auc", "accuracy", "log_loss")
 THRESHOLD = 0.5
-"""Of a class's probability, where none has been chosen."""
+"""The probability from which a class is predicted, if no threshold has been chosen."""
 _MOST_SCORED_CLASSES = 256
 _LONGEST_KEY = 56
 
@@ -34,9 +34,9 @@ class Architecture(BaseModel):
     """`model.network.args` of the classifier.
 
     Attributes:
-        depth: blocks of the backbone that are used, from the first.
-        trained_blocks: the last so many of them are fine-tuned; with 0 only a linear head is trained.
-        slice_axis: the axis along which a volume is cut into slices.
+        depth: The number of the backbone's blocks that are used, from the first.
+        trained_blocks: How many of the last used blocks are fine-tuned; with 0 only a linear head is trained.
+        slice_axis: The axis along which a volume is cut into slices.
     """
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
@@ -55,7 +55,7 @@ class ScoredClass:
     """A class that is scored against the others of its target.
 
     Attributes:
-        key: its name in histograms and scores, which allow few characters.
+        key: the class's name in histograms and scores, which allow few characters.
         target: the target's position in the job.
         position: the class's position in the target.
     """
@@ -101,7 +101,7 @@ def has_volumes(training: Training) -> bool:
 
 
 def scored_classes(targets: Sequence[Target]) -> list[ScoredClass]:
-    """Return the classes that get an AUC: the second of two, or else all."""
+    """Return the classes that get an AUC: the second class of a binary target, and every class of other targets."""
     found: list[ScoredClass] = []
     for number, target in enumerate(targets):
         classes = target.classes or ()
@@ -115,7 +115,7 @@ def scored_classes(targets: Sequence[Target]) -> list[ScoredClass]:
 
 
 def thresholds_by_target(data: Data, thresholds: Mapping[str, float]) -> dict[int, float]:
-    """Return the thresholds of the targets with two classes, by position, given those of the scored classes by key."""
+    """Convert thresholds by `ScoredClass.key` into thresholds by a target's position. Only binary targets have one."""
     classes = classes_of(data)
     scored = [each for each in scored_classes(data.targets or ()) if len(classes[each.target]) == 2]
     return {each.target: thresholds[each.key] for each in scored if each.key in thresholds}

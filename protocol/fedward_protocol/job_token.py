@@ -26,7 +26,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 METADATA_KEY = "fedward-job-token-bin"
 """The call metadata with a trainer's job token."""
 WORK_ORDER_KEY = "fedward-work-order-bin"
-"""The same from trainers of the first release, which called the token a work order."""
+"""The call metadata with the job token of a trainer of the first release, which called the token a work order."""
 
 MAX_ENVELOPE = 4096
 """Bytes of a signed job token at most: it travels in the headers of every call."""
@@ -34,7 +34,7 @@ MAX_ENVELOPE = 4096
 # Signed along with the token, so that a signature made by this key for another purpose can never pass as one.
 _PURPOSE = b"fedward job token 1\n"
 _PURPOSES = {"token": _PURPOSE, "order": b"fedward work order 1\n"}
-"""By the envelope's key for the text."""
+"""The prefix that is signed with a token, by the key under which the envelope holds the token's text."""
 
 Federation = Annotated[str, Field(pattern=r"^[a-z0-9.-]{1,253}$")]
 Attempt = Annotated[int, Field(ge=1)]
@@ -135,10 +135,10 @@ class JobToken(Frozen):
     same_patients: tuple[Name, ...] = Field((), exclude_if=lambda value: not value)
     """The other datasets whose privacy losses count towards these budgets."""
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
-    """No metric, count or update from fewer cases leaves."""
+    """The fewest cases that a metric, count or update must be based on to leave the site."""
     evaluation: EvaluationLimits | None = Field(None, exclude_if=lambda value: value is None)
     exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
-    """What the gateway passes on of the trainer's throughput."""
+    """The measures of the trainer's throughput that the gateway may send to the hub."""
     approval: Approval | None = Field(None, exclude_if=lambda value: value is None)
     bandwidth: Bandwidth | None = Field(None, exclude_if=lambda value: value is None)
     keep_models: int | None = Field(None, ge=0, exclude_if=lambda value: value is None)

@@ -21,10 +21,10 @@ SCORES = "scores.json"
 CASES = "cases.csv"
 LABELS = "label-check.json"
 LABELS_PAGE = "labels.html"
-"""The command line makes it from `LABELS`; no store holds it."""
+"""The page that the command line renders from the file `LABELS`. The gateway does not store it."""
 
 FILES = (PLAN, MODEL, LOCAL, SCORES, CASES, LABELS)
-"""The site's trainer adds the last four, which are not sent to the hub."""
+"""The files that a kept model can have. The site's trainer adds the last four, which are not sent to the hub."""
 
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 Probability = Annotated[float, Field(ge=0, le=1)]
@@ -48,11 +48,11 @@ class Receipt(_Stored):
     """Which model a job delivered, and which files the site has of it.
 
     Attributes:
-        model: as the hub announced it.
-        needs_local: whether the model is whole only with the site's values of `model.local`.
-        files: those that are complete, by name.
-        problem: the reason why the model's file is not among them.
-        thresholds: of a classifier, by the key of a class.
+        model: The model's digest, length and round, as the hub announced them.
+        needs_local: Whether the model is whole only with the site's values of `model.local`.
+        files: The files that the site has stored completely, by name.
+        problem: The code of the reason why the model's file is not in `files`; empty if there is no problem.
+        thresholds: A classifier's decision thresholds, by the key of a class.
     """
 
     version: Literal[1] = 1
@@ -68,7 +68,7 @@ class Receipt(_Stored):
     thresholds: dict[str, Probability] = Field({}, exclude_if=lambda value: not value)
 
     def with_file(self, name: str, file: KeptFile) -> Receipt:
-        """Return this with one more complete file."""
+        """Return a copy of the receipt that lists one more complete file."""
         problem = "" if name == MODEL else self.problem
         return self.model_copy(update={"files": self.files | {name: file}, "problem": problem})
 
@@ -84,7 +84,7 @@ class Score(_Stored):
 
 
 class Scores(RootModel[dict[str, dict[str, Score]]]):
-    """`scores.json`: by split and metric."""
+    """The contents of `scores.json`: the site's scores by split and then by metric."""
 
 
 class Listing(_Stored):

@@ -15,7 +15,7 @@ from types import MappingProxyType
 from typing import Any
 
 FORMAT, LEVEL = "FEDWARD_LOG_FORMAT", "FEDWARD_LOG_LEVEL"
-"""The two settings, in the environment."""
+"""The environment variables that set the format and the level of logs."""
 
 _SETTINGS = {FORMAT: ("json", "text"), LEVEL: ("debug", "info", "warning", "error", "critical")}
 _STANDARD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}

@@ -101,7 +101,7 @@ class Credentials:
 
     @classmethod
     def read(cls, directory: Path) -> Credentials:
-        """Read the three files.
+        """Read tls.crt, tls.key and ca.crt from a directory.
 
         Raises:
             OSError: one of them is missing.

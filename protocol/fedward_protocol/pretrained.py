@@ -10,10 +10,10 @@ class PretrainedWeights:
     """A safetensors file on the Hugging Face Hub. A name in a plan always means the same bytes.
 
     Attributes:
-        name: its repository.
+        name: the repository on the Hugging Face Hub.
         revision: the commit that has the file.
-        sha256: of the file.
-        licence: as an SPDX identifier.
+        sha256: the file's SHA-256, in hexadecimal.
+        licence: the SPDX identifier of the weights' licence.
         origin: who trained the weights, and on what.
         caveat: what may restrict their use despite that licence.
     """
@@ -32,7 +32,7 @@ class PretrainedWeights:
 
 
 _IMAGENET = "their author advises following ImageNet's terms: non-commercial research only"
-"""From the section on licences in the README of timm."""
+"""The caveat for weights that were trained on ImageNet, from the section on licences in the README of timm."""
 
 
 RESNET_18 = PretrainedWeights(

@@ -20,7 +20,7 @@ FIELDS_OF_STEPS = (
     "training.optimizer.name",
     "training.optimizer.weightDecay",
 )
-"""They describe steps on random crops. A probe takes one plain step in a round, on features that never change."""
+"""The fields that configure steps on random crops. A probe instead takes one step in a round, on fixed features."""
 
 
 def unused_fields(model: Model) -> set[str]:

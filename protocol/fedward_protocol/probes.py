@@ -33,9 +33,9 @@ def serve(
 
     Args:
         address: host:port; port 0 lets the system choose. 0.0.0.0 includes IPv6, as for gRPC.
-        registry: the metrics.
+        registry: the metrics that /metrics serves.
         ready: called for each /readyz from another thread; returns None, or why the process is not ready.
-        alive: the same for /healthz; a text means that the process must be restarted.
+        alive: called for each /healthz; returns None, or why the process must be restarted.
 
     Raises:
         ProbesError: the address is in use, or not of this machine.
@@ -103,7 +103,7 @@ class LabelledRegistry(CollectorRegistry):
 
 
 TERMINATION_LOG = "FEDWARD_TERMINATION_LOG"
-"""Environment variable that names the file outside a container, where `fedward run` reads it."""
+"""The environment variable with the path of the termination log outside a container, where `fedward run` reads it."""
 
 
 def write_termination_message(text: str, file: Path | None = None) -> None:

@@ -41,7 +41,7 @@ def read_variable(name: str) -> int | None:
     """Return the value of one of this module's variables; None if it is unset or empty.
 
     Raises:
-        ValueError: it cannot be read.
+        ValueError: the value is not a valid size or count.
     """
     pattern, expected = _VARIABLES[name]
     text = os.environ.get(name, "").strip()
@@ -53,7 +53,7 @@ def read_variable(name: str) -> int | None:
 
 
 def invalid_variables() -> list[str]:
-    """Return what is wrong with them, so that a process can stop before its work."""
+    """Return a message for each of this module's environment variables that has an invalid value."""
     problems = []
     for name in _VARIABLES:
         try:

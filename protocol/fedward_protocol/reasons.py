@@ -147,7 +147,6 @@ class RefusedError(Exception):
     """Something was refused for a `reason`; `detail` never contains patient data.
 
     Attributes:
-        reason: the code from the table.
         cause: what exactly was wrong; may be empty.
         remedy: what to do, if it is given apart from the cause.
         detail: the cause and the remedy as one text.

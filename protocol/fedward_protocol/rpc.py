@@ -38,7 +38,7 @@ CHANNEL_OPTIONS: Options = (
     # Channels to one address would otherwise share a connection, on which heartbeats queue behind models.
     ("grpc.use_local_subchannel_pool", 1),
 )
-"""For a client's channel; add ("grpc.ssl_target_name_override", name) where the address is not the server's name."""
+"""The options of a client's channel. Add "grpc.ssl_target_name_override" where the address is not the server's name."""
 
 SERVER_OPTIONS: Options = (
     *_COMMON,
@@ -48,7 +48,6 @@ SERVER_OPTIONS: Options = (
     # Each idle connection keeps its read buffer, which would grow to megabytes.
     ("grpc.experimental.tcp_max_read_buffer_size", 256 << 10),
 )
-"""For every server."""
 
 FINAL_STATES = frozenset({"Completed", "Failed"})
 """Values of `JobStatus.state` after a job's end."""
@@ -64,8 +63,8 @@ def server_credentials(current: Callable[[], Credentials], *, require_client: bo
     """Return a server's side of TLS (1.2 or newer); keep a reference to it while the server runs.
 
     Args:
-        current: asked at each new connection, from a thread of gRPC's own; connections that are open stay as they are.
-        require_client: whether callers have to show a certificate of the same authority.
+        current: Returns the server's credentials. A thread of gRPC calls it for each new connection.
+        require_client: Whether callers have to show a certificate of the same authority.
     """
 
     def configuration(credentials: Credentials) -> grpc.ServerCertificateConfiguration:
@@ -116,13 +115,12 @@ def peer_identity(context: grpc.aio.ServicerContext[Any, Any] | grpc.ServicerCon
 
 
 class Server:
-    """Serves on `listen` (host:port; port 0 lets the system choose), whose port is `port`.
+    """A gRPC server with TLS and a health service. The attribute `port` is the port that it has bound.
 
     Args:
-        service: what is served.
-        certificates: asked at each new connection; connections that are open stay as they are.
-        listen: where.
-        require_client: whether callers have to show a certificate of the same authority.
+        certificates: The server's certificate, which is read again for each new connection. Open ones are unaffected.
+        listen: The address as host:port; port 0 lets the system choose.
+        require_client: Whether callers have to show a certificate of the same authority.
     """
 
     def __init__(

@@ -29,10 +29,10 @@ from fedward_protocol.tensors import STATISTICS, Layout, TensorFile, Values, blo
 Words = NDArray[np.uint32]
 
 MOST_SAMPLES = 1024
-"""What a site counts for at most where the plan has no `weightCap`."""
+"""The most training cases with which a site is weighted, if the plan has no `weightCap`."""
 
 SHARED_NOISE_EXPONENT = 6
-"""The range of every tensor with shared noise. With a range of its choice, the hub could round the noise away."""
+"""With shared noise, every tensor's range is 2 to this power. A hub that chose the range could round the noise away."""
 
 _PRIME = 2**521 - 1
 _SECRET_NBYTES = 32
@@ -54,7 +54,7 @@ def round_context(plan: Plan, attempt: int, round_number: int) -> bytes:
 def update_context(context: bytes, model_digest: bytes, ranges: Sequence[int]) -> bytes:
     """Return what the masks between two sites are bound to.
 
-    With a model or ranges of its own a site could be the only one whose update is not zero.
+    Otherwise the hub could send different models or ranges, so that only one site's update is not zero.
     """
     return context + model_digest + str(list(ranges)).encode()
 
@@ -82,7 +82,7 @@ def split(secret: bytes, threshold: int, count: int) -> list[bytes]:
 
 
 def combine(shares: Mapping[int, bytes]) -> bytes:
-    """Restore a secret from `threshold` shares by their place, 0 being the first.
+    """Restore a secret from enough shares, each keyed by its index in the list that `split` returned.
 
     Raises:
         ValueError: they are not shares of one secret.
@@ -106,7 +106,7 @@ class Mask:
     is_negative: bool = False
 
     def add_to(self, words: Words, first: int) -> None:
-        """Add the mask's words from `first` on."""
+        """Apply the mask in place to `words`, the part of the vector that begins at the index `first`."""
         block, skipped = divmod(first, _WORDS_PER_BLOCK)
         stream = Cipher(algorithms.AES128(self.key), modes.CTR(block.to_bytes(16))).encryptor()
         mask = np.frombuffer(stream.update(bytes(4 * (skipped + words.size))), "<u4")[skipped:]
@@ -142,9 +142,8 @@ class FixedPoint:
     """Values as 32-bit integers whose sum over all sites does not overflow.
 
     Args:
-        plan: the job's.
-        layout: of an update, whose order does not depend on the file that the hub sends as the model.
-        ranges: from `exponents`.
+        layout: The layout of an update. Its order does not depend on the file that the hub sends as the model.
+        ranges: The exponent of each tensor's range, as `exponents` returns them.
     """
 
     def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int]) -> None:

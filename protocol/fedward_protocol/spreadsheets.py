@@ -39,7 +39,7 @@ def decode_text(content: bytes) -> str:
     """Decode UTF-16 with a byte order mark, UTF-8, or else the Western encoding of Windows.
 
     Raises:
-        UnicodeDecodeError: it is none of them.
+        UnicodeDecodeError: the content is in none of these encodings.
     """
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return content.decode("utf-16")
@@ -67,7 +67,7 @@ def exact_csv_text(rows: Iterable[Iterable[object]]) -> str:
 
 
 def requote(text: str) -> str:
-    """Return another program's CSV with its text protected; numbers and protected cells stay as they are."""
+    """Return another program's CSV with `cell` applied to each text that is no number and not yet protected."""
     csv.field_size_limit(max(len(text), csv.field_size_limit()))
     return copied_csv(csv.reader(io.StringIO(text)))
 

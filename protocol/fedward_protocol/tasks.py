@@ -13,18 +13,17 @@ class BuiltInTask:
     """A task that trains without a program of the researcher's.
 
     Attributes:
-        name: of the task.
-        program: the module of its training program.
-        default_metric: selects the delivered model unless the job names another metric.
-        shares_noise: a private update is linear in one noisy sum over all patients, so sites can share the noise.
-        noisy_metrics: those that can leave with `evaluation.noise`, because one patient's part in them is bounded.
-        has_targets: it predicts the columns that `data.targets` names.
-        has_regions: it scores each of `data.regions` apart.
-        noun: what messages call its model.
-        defining_fields: those that decide which tensors its model has.
-        selected_by: how a job that names no task gets this one; empty if it takes `model.task`.
-        needs_bundle: the delivered weights may be only a head, so that prediction takes the model from the bundle.
-        counts_private_patients: with differential privacy, sites report their training patients and not their cases.
+        program: The module of the task's training program.
+        default_metric: The metric that selects the delivered model, unless the job names another one.
+        shares_noise: Whether a private update is linear in one noisy sum over all patients, so sites can share noise.
+        noisy_metrics: The metrics that can leave with `evaluation.noise`, because one patient's part is bounded.
+        has_targets: Whether the task predicts the columns that `data.targets` names.
+        has_regions: Whether the task scores each of `data.regions` apart.
+        noun: The word for the task's model in messages.
+        defining_fields: The job's fields that decide which tensors the model has, as text for messages.
+        selected_by: The instruction that selects this task without `model.task`; empty if that field is needed.
+        needs_bundle: Whether prediction takes the model from the bundle, because the weights may be only a head.
+        counts_private_patients: Whether sites report training patients instead of cases with differential privacy.
     """
 
     name: TaskName

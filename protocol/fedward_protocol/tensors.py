@@ -1,6 +1,6 @@
 """Tensors in safetensors files: read and written block by block, sent in chunks.
 
-The files are ordinary safetensors files. The `safetensors` package reads and writes whole tensors only; an aggregator's
+The files are ordinary safetensors files. The `safetensors` package writes only whole tensors, but an aggregator's
 memory must depend on neither the size of the model nor the number of sites.
 """
 
@@ -321,7 +321,7 @@ def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: 
 
 
 def largest_update_nbytes(model: Layout) -> int:
-    """Return how many bytes no update of `model` exceeds."""
+    """Return an upper bound on the bytes of an update of `model` as a safetensors file."""
     return max(layout.nbytes for layout in model.update_layouts)
 
 
@@ -394,7 +394,7 @@ def _append(message: bytes, data: bytes) -> bytes:
 
 
 def chunk_data(chunk: pb.Chunk) -> bytes:
-    """Return a chunk's bytes of the file, CHUNK at most.
+    """Return the part of a file that a chunk carries, decompressed and at most `CHUNK` bytes long.
 
     Raises:
         RefusedError: MALFORMED.

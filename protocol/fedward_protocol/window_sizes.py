@@ -10,11 +10,11 @@ import math
 OVERLAP = 0.5
 """The overlap of neighbouring windows in prediction; they are blended with Gaussian weights."""
 FITTED_OVERLAP = 0.25
-"""Their overlap within a slice, with `training.fitWindows`."""
+"""The overlap of neighbouring windows within a slice, with `training.fitWindows`."""
 _MULTIPLE = 16
-"""A slice network halves a picture four times."""
+"""A window grows in steps of this many pixels, because a slice network halves a picture four times."""
 _MOST_GROWTH = 1.5
-"""A slice network normalises over its whole input, so a window must stay similar to the crops of its training."""
+"""The largest ratio of a window's side to the patch's. A slice network normalises over its input, so size matters."""
 
 
 def window_count(length: int, size: float, overlap: float) -> int:

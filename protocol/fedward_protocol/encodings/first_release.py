@@ -37,7 +37,7 @@ _HEADER = TypeAdapter(dict[str, _Entry | dict[str, str]])
 
 
 def has_encoding(path: Path, encoding: Encoding) -> bool:
-    """Return whether the first release wrote the file in this one of `ENCODINGS`."""
+    """Return whether a file is an update in the first release's format for `encoding`, which is one of `ENCODINGS`."""
     beginning = f'{{"__metadata__":{{"fedward.encoding":"{encoding}"'.encode()
     with path.open("rb") as file:
         file.seek(8)
@@ -45,7 +45,7 @@ def has_encoding(path: Path, encoding: Encoding) -> bool:
 
 
 def largest_nbytes(model: Layout, encoding: Encoding) -> int:
-    """Return how many bytes no such update exceeds."""
+    """Return an upper bound on the bytes of an update in the first release's format."""
     headers = 4 * len(model.header) + 64  # two longer entries for each tensor, and the encoding's name
     return headers + sum(spec.size for spec in model.specs) * (8 if encoding == "sparse" else 2)
 

@@ -1,4 +1,4 @@
-"""Runs of numbers in 32, 16 or 8 bits each.
+"""Encode and decode arrays of numbers with 32, 16 or 8 bits for each value.
 
 Decoding is at most one IEEE 754 multiplication, so every machine gets the same bits.
 """
@@ -37,7 +37,10 @@ class Precision(IntEnum):
 
 
 def encode(values: Values, precision: Precision) -> Bytes:
-    """Round flat, contiguous values to the nearest. What is not finite, or too large, decodes as not finite."""
+    """Encode a flat, contiguous array, rounding to nearest.
+
+    A value that is too large or not finite decodes as not finite.
+    """
     with np.errstate(all="ignore"):
         match precision:
             case Precision.FP32:
@@ -51,7 +54,7 @@ def encode(values: Values, precision: Precision) -> Bytes:
 
 
 def decode(data: Bytes, precision: Precision, count: int, start: int, stop: int) -> Values:
-    """Return the values start…stop of the `count` that `data` holds."""
+    """Decode the values start…stop from `data`, which holds `count` encoded values in all."""
     match precision:
         case Precision.FP32:
             return data.view("<f4")[start:stop]

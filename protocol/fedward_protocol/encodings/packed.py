@@ -35,10 +35,10 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, Values, blocks
 
 MAGIC = b"FEDWARD1"
-"""As the length of a safetensors header it would be impossible."""
+"""The first bytes of a packed file. No safetensors file begins so, because its header would be impossibly long."""
 
 BLOCK = 1 << 16
-"""Elements in a block, so that a place fits into 16 bits."""
+"""The number of elements in a block. An index within a block then fits into 16 bits."""
 
 _WORD = 8
 _ROWS = 4
@@ -48,7 +48,7 @@ _PRECISIONS = {"fp16": Precision.FP16, "bf16": Precision.BF16, "int8": Precision
 
 @dataclass(frozen=True, slots=True)
 class _Grid:
-    """A model's blocks as (name, start, stop), the number of each tensor's first, and how its files begin."""
+    """A model's blocks as (name, start, stop), the number of each tensor's first block, and the file prefix."""
 
     blocks: tuple[tuple[str, int, int], ...]
     first: Mapping[str, int]
@@ -79,7 +79,7 @@ def record_nbytes(size: int, count: int, precision: Precision) -> int:
 
 
 def largest_nbytes(model: Layout) -> int:
-    """Return how many bytes no packed file of the model exceeds."""
+    """Return an upper bound on the bytes of a packed file of the model."""
     count = sum(-(-spec.size // BLOCK) for spec in model.specs)
     values = sum(_padded(4 * spec.size) for spec in model.specs)
     return _PREFIX + values + count * _ROWS * _WORD + _WORD
@@ -136,7 +136,7 @@ def write_packed(file: IO[bytes], source: BlockSource, model: Layout, encoding: 
 
 
 def _select(bits: NDArray[np.uint32], precision: Precision) -> tuple[Bytes, NDArray[np.uint32]]:
-    """Return the encoded places and the values of a block's shortest record."""
+    """Return the encoded indices and the values to store for a block. Zeros are left out if that saves bytes."""
     size = bits.size
     count = int(np.count_nonzero(bits))
     if record_nbytes(size, count, precision) >= record_nbytes(size, size, precision):

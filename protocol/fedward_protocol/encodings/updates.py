@@ -59,14 +59,14 @@ def _matching(model: Layout, patterns: Sequence[str]) -> frozenset[str]:
 
 
 def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: Encoding, *, packs: bool) -> FileDigest:
-    """Write an update; unless it `packs`, as a safetensors file of fp16 or fp32 for an earlier release."""
+    """Write an update as a packed file if `packs`, or else as safetensors in fp16 or fp32 for an earlier release."""
     if packs:
         return packed.write_packed(file, source, model, encoding)
     return tensors.write_update(file, source, model, "fp16" if encoding == "fp16" else "fp32")
 
 
 def largest_update_nbytes(model: Layout, encoding: Encoding) -> int:
-    """Return how many bytes no update exceeds in a job with this encoding."""
+    """Return an upper bound on the bytes of an update in a job with this encoding."""
     earlier = first_release.largest_nbytes(model, encoding) if encoding in first_release.ENCODINGS else 0
     return max(tensors.largest_update_nbytes(model), packed.largest_nbytes(model), earlier)
 

@@ -30,7 +30,7 @@ class Cause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
-    """A mean over patients, and its standard error. Their number goes only as far as the site's gateway."""
+    """A mean over patients, and its standard error. The number of patients does not leave the site."""
 
     mean: float
     error: float
@@ -54,10 +54,10 @@ class Evidence:
     Attributes:
         is_complete: whether all cases were compared, and not only a sample of them.
         agreement: the Dice for masks. For classes it is 2 × AUC - 1, so that 0 means no agreement in both tasks.
-        confident_agreement: the same for the third of the patients on whom the model is most confident.
+        confident_agreement: the agreement for the third of the patients on whom the model is most confident.
         sizes: for each label, the logarithm of the drawn size divided by the predicted size.
         cause: a fault that many patients share.
-        cause_patients: their number, which goes only as far as the site's gateway.
+        cause_patients: the number of patients with that fault, which does not leave the site.
         swapped: the two labels of `Cause.SWAPPED`.
         is_of_classes: whether the labels are classes, and not masks.
         by_label: the agreement of each label of the masks, if they have several.
@@ -91,7 +91,7 @@ class Evidence:
         )
 
     def message(self) -> pb.LabelCheck:
-        """Return the form on the wire."""
+        """Return the evidence as a protobuf message."""
         sizes = {label: pb.LabelCheck.Estimate(**asdict(each)) for label, each in self.sizes.items()}
         by_label = {label: pb.LabelCheck.Estimate(**asdict(each)) for label, each in self.by_label.items()}
         return pb.LabelCheck(**asdict(self) | {"sizes": sizes, "by_label": by_label})

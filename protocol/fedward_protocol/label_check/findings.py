@@ -30,9 +30,9 @@ class Finding(_Stored):
     """The result for one case.
 
     Attributes:
-        doubt: from 0 to 1, how firmly the model contradicts its label.
+        doubt: from 0 to 1, how firmly the model contradicts the case's label.
         note: what looks wrong; empty if nothing does.
-        pictures: only the most doubtful cases have any.
+        pictures: pictures of the case, which only the most doubtful cases get.
     """
 
     case: str

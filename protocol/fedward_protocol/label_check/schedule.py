@@ -7,16 +7,19 @@ from collections.abc import Iterable
 from fedward_protocol.plan import Filter, GaussianNoise, Plan, SparseVector
 
 _EARLIEST_COMPLETE = 6
-"""Halfway through a shorter job, the model has learnt too little."""
+"""The check of all cases aims for the job's middle, but not for an earlier round: that model has learnt too little."""
 _LATEST_SAMPLE = 20
 _LATEST_COMPLETE = 50
-"""A long training learns wrong labels by heart, so its checks take place no later than these rounds."""
+"""The round by which all cases should be checked, because a long training learns wrong labels by heart."""
 _USUAL_STEPS = 250
-"""Longer rounds count as several."""
+"""The steps in a round that the latest rounds of checks assume. With longer rounds, the checks come in earlier ones."""
 
 
 def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
-    """Return whether any noise protects a site in this job. Exact figures about its labels would get around it."""
+    """Return whether the job adds noise to a site's updates or scores.
+
+    Exact figures about labels would undermine that.
+    """
     filters = (*plan.privacy.filters, *required_filters)
     has_noisy_filter = any(isinstance(each, GaussianNoise | SparseVector) for each in filters)
     return has_noisy_filter or plan.training.differential_privacy is not None or plan.evaluation.noise is not None

@@ -27,14 +27,17 @@ NOT_COMPARED = "No other site could be compared, so labels that differ from thos
 
 _FROM_COMPARISON = (WIDER, NARROWER, UNEXPLAINED, MODEL_POOR)
 _LEARNT = 0.5
-"""A model that agrees less with a site's labels is no measure of them."""
+"""The least agreement with a site's labels at which a model is good enough to judge them."""
 _LEAST_SHORTFALL = 0.25
-"""The agreement of hospitals with sound labels differs by less."""
+"""How far a site's agreement must lie below another's to count. Hospitals with sound labels differ by less."""
 _LEAST_SHORTFALL_OF_ONE_LABEL = 0.5
 _LEAST_SIZE_RATIO = 4 / 3
-"""Sites with the same style of drawing but other diagnoses were measured to differ by a quarter."""
+"""The ratio of mask sizes from which a site draws wider or narrower.
+
+Other diagnoses alone were measured to give 1.25.
+"""
 _STANDARD_ERRORS = 3.0
-"""A difference counts from here on. That is strict, because many sites and labels are compared."""
+"""The standard errors that a difference must reach. This is strict, because many sites and labels are compared."""
 
 _EXPORT = "Ask the hospital to lay some masks over their scans (fedward data check --html), and to check their export."
 _LOOK = "Ask the hospital to look at its most doubtful cases (labels.html)."
@@ -123,7 +126,10 @@ def has_learnt(evidence: Evidence) -> bool:
 
 
 def _with_earlier_cause(verdict: Verdict, before: Verdict | None) -> Verdict:
-    """Keep a cause while the disagreement lasts. A model that has learnt from the fault shows it less clearly."""
+    """Return the earlier verdict if it named a cause and the new one finds only a disagreement; otherwise the new one.
+
+    A model that has learnt from faulty labels shows their fault less clearly.
+    """
     is_unexplained = verdict.code in (UNEXPLAINED, MODEL_POOR, MODEL_TOO_WEAK)
     return before if is_unexplained and before is not None and before.code in tuple(Cause) else verdict
 
@@ -179,12 +185,18 @@ def _on_shared_labels(own: Evidence, peer: Evidence) -> tuple[Estimate, Estimate
 
 
 def _is_found(label: Estimate) -> bool:
-    """A label's Dice arrives with one decimal, so the limit itself can stand for less."""
+    """Return whether a label's Dice is above `_LEARNT`.
+
+    It has one decimal, so an equal value may have been rounded up.
+    """
     return label.mean > _LEARNT
 
 
 def _mean_of(evidence: Evidence, labels: Sequence[str]) -> Estimate:
-    """The labels are of the same patients, so their errors need not cancel."""
+    """Return the mean agreement of some labels.
+
+    Their errors are averaged too, because they come from the same patients.
+    """
     estimates = [evidence.by_label[label] for label in labels]
     return Estimate(fmean(each.mean for each in estimates), fmean(each.error for each in estimates))
 
@@ -223,7 +235,10 @@ def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
 
 
 def _stands_out(own: Estimate, others: Sequence[Estimate]) -> bool:
-    """Return whether a size differs from most others. Of two equal camps, the one further from the model does."""
+    """Return whether a site's size of a label differs from that at most other sites.
+
+    If the sites form two equal groups, only the group that is further from the model's outlines stands out.
+    """
     least = math.log(_LEAST_SIZE_RATIO)
     is_wider = _is_most([_exceeds(own, other, least) for other in others])
     is_narrower = _is_most([_exceeds(other, own, least) for other in others])

@@ -106,7 +106,7 @@ class TrimmedMean(_Rule):
 
     @property
     def fewest_updates(self) -> int:
-        """The least number of which any are cut off; of fewer, the rule would only be a mean."""
+        """The fewest updates of which at least one is trimmed at each end. With fewer, the rule is a plain mean."""
         return math.ceil(1 / self.trim - _SLACK)
 
 
@@ -119,7 +119,7 @@ class Krum(_Rule):
 
     @property
     def fewest_updates(self) -> int:
-        """The least number for which Krum holds, and `keep` of which can all be honest."""
+        """The fewest updates for which Krum's guarantee holds and at least `keep` updates are honest."""
         return max(2 * self.byzantine + 3, self.keep + self.byzantine)
 
 

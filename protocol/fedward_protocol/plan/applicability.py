@@ -19,9 +19,9 @@ Sections = Mapping[str, BaseModel]
 
 
 class AppliesTo:
-    """Marks a field, as an entry of its `Annotated`. A field without it applies to every job.
+    """Names the tasks that use a field, as an entry of its `Annotated`. An unmarked field applies to every job.
 
-    A job of another built-in task is refused if it sets the field. One with a default other than None is always set,
+    A job of another built-in task is refused if it sets the field. A field whose default is not None is always set,
     so it is only left out of what is shown. Training programs are free to read any field.
 
     Args:
@@ -35,7 +35,7 @@ class AppliesTo:
 
     @property
     def names(self) -> str:
-        """The tasks for people."""
+        """The names of the tasks, joined with "and" for a message."""
         return " and ".join(task.name for task in self.tasks)
 
     def excludes(self, task: BuiltInTask) -> bool:
@@ -51,7 +51,7 @@ class AppliesTo:
 
 @dataclass(frozen=True, slots=True)
 class _Marked:
-    """A marked field with its value. `path` is in camelCase, such as "training.largestComponent"."""
+    """A field that has an `AppliesTo`, with its value. `path` is in camelCase, such as "training.largestComponent"."""
 
     path: str
     value: Any
@@ -64,8 +64,8 @@ def misplaced_fields(task: BuiltInTask | None, sections: Sections) -> Iterator[t
     """Yield each field that is set although it does not apply, and what to do about it.
 
     Args:
-        task: the job's; None for a bundle or a script.
-        sections: of the job or the plan; "data" is one of them.
+        task: The job's built-in task; None for a bundle or a script.
+        sections: The sections of the job or the plan, by name. They must include "data".
     """
     has_targets = bool(getattr(sections["data"], "targets", None))
     refused: list[str] = []
@@ -92,7 +92,7 @@ def fields_ignored_by_bundles(sections: Sections, *, only_given: bool = False) -
 
 
 def _marked_fields(sections: Sections) -> Iterator[_Marked]:
-    """Yield the marked fields at any depth, each before those in it."""
+    """Yield the fields that have an `AppliesTo`, at any depth, with each parent before its nested fields."""
     for prefix, section in sections.items():
         for name, info in type(section).model_fields.items():
             path, value = f"{prefix}.{info.alias or name}", getattr(section, name)

@@ -15,7 +15,7 @@ MOST_STAGES = 16
 
 
 def overlooked_heads(model: Model, patterns: Sequence[str]) -> list[str]:
-    """Return the heads' trainable tensors that the patterns miss, although they match that of the output layer."""
+    """Return the trainable tensors of deep supervision that `patterns` miss although they match the output layer's."""
     return [
         name
         for output, name in _head_tensors(model)

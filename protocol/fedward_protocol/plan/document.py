@@ -38,8 +38,8 @@ class Ancestor(Frozen):
     """A job that has trained the weights of `model.initial`.
 
     Attributes:
-        sites: those that were to train in it.
-        has_initial_weights: whether it started from `model.initial` itself.
+        sites: The training sites in that job's plan.
+        has_initial_weights: Whether that job had a `model.initial` of its own.
     """
 
     job: JobIdentity
@@ -54,7 +54,7 @@ class Plan(Frozen):
     """The SPIFFE trust domain."""
     job: JobIdentity
     sites: Annotated[tuple[Name, ...], Field(min_length=1, max_length=256)]
-    """Sorted; the order in which updates are added up."""
+    """The names of the sites, sorted. Updates are added up in this order."""
     seed: Annotated[int, Field(ge=0, lt=2**31)] = 0
     model: Model
     data: Data

@@ -24,7 +24,7 @@ MOST_SCORE_DELTA = 1e-4
 
 MOST_SUBGROUP_COLUMNS = 4
 MOST_SUBGROUPS = 16
-"""Of one column."""
+"""The most values of one column that a job may score as subgroups."""
 TableText = Annotated[str, Field(min_length=1, max_length=LONGEST_NAME)]
 """The name of a column in a site's table, or a value in it."""
 

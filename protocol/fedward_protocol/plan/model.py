@@ -15,7 +15,7 @@ from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3, RESNET_18
 from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_in_task
 
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
-"""No part begins with a dot, so the path cannot lead out of the program's folder."""
+"""The pattern of a path in `script.include`. No part begins with a dot, so it cannot leave the program's folder."""
 
 RESNET_UNET = "ResNetUNet"
 MOBILENET_UNET = "MobileNetUNet"
@@ -54,7 +54,7 @@ class Network(Frozen):
     )
 
     def slice_axis(self, dimensions: int) -> int | None:
-        """Return the axis along which it segments a volume slice by slice; None for pictures and other networks."""
+        """Return the axis along which a 2D network slices a volume; None for pictures and for other networks."""
         axis = self.args.get("slice_axis", 2)
         has_slices = self.name in SLICE_NETWORKS and self.args.get("spatial_dims", dimensions) == 3
         return axis if has_slices and isinstance(axis, int) and axis in range(3) else None
@@ -138,12 +138,12 @@ class Model(Frozen):
 
     @property
     def built_in_task(self) -> BuiltInTask | None:
-        """The task that trains it, or None for a bundle or a script."""
+        """The task that trains the model, or None for a bundle or a script."""
         return built_in_task(self.task, has_own_code=bool(self.bundle or self.script))
 
     @property
     def is_built_in(self) -> bool:
-        """Whether a built-in task trains it."""
+        """Whether a built-in task trains the model."""
         return self.built_in_task is not None
 
     @property

@@ -21,7 +21,7 @@ class Rounds(Frozen):
     patience: Annotated[int, Field(ge=1)] | None = None
     """Evaluations without a better model after which training ends early."""
     quorum: Annotated[int, Field(ge=1)]
-    """Updates that may close a round at its deadline."""
+    """The fewest updates with which a round may close at its deadline."""
     deadline_s: Annotated[float, Field(gt=0)]
     grace_s: Annotated[float, Field(ge=0)]
 

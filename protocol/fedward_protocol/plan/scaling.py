@@ -14,7 +14,10 @@ _OTHER = Normalization(method="nonzero")
 
 
 def normalization_of(plan: Plan) -> tuple[Normalization, ...]:
-    """Return how a plan of a built-in task scales each channel. Only the first task is older than today's default."""
+    """Return how a plan scales each channel.
+
+    If the plan states no scaling, segmentation gets `implied_normalization`, and newer tasks `default_normalization`.
+    """
     task = plan.model.built_in_task
     is_of_0_2 = task is None or task.name_in_plans is None
     unstated = implied_normalization if is_of_0_2 else default_normalization

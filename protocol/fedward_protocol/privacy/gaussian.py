@@ -27,7 +27,7 @@ def gaussian_epsilon(mu: float, delta: float) -> float:
 
 
 def gaussian_mu(epsilon: float, delta: float) -> float:
-    """Return the largest `mu` with which that mechanism is (`epsilon`, `delta`)-differentially private."""
+    """Return the largest μ with which a Gaussian mechanism is (`epsilon`, `delta`)-differentially private."""
     high = 1.0
     while gaussian_delta(high, epsilon) <= delta:
         high *= 2
@@ -44,7 +44,7 @@ def gaussian_mu(epsilon: float, delta: float) -> float:
 
 
 def gaussian_delta(mu: float, epsilon: float) -> float:
-    """Return the exact δ at `epsilon` of that mechanism (Balle & Wang, 2018, theorem 8).
+    """Return the exact δ at `epsilon` of a Gaussian mechanism with this `mu` (Balle & Wang, 2018, theorem 8).
 
     It is Φ(μ/2 - ε/μ) - e^ε Φ(-μ/2 - ε/μ), with e^ε taken into the second term so that neither overflows.
     """

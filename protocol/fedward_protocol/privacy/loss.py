@@ -19,13 +19,13 @@ MEANINGFUL_EPSILON = 10.0
 """A larger ε protects nobody: e^10 = 22,026 is the factor by which an attacker's odds on a patient may change."""
 
 DEFAULT_DELTA = 1e-5
-"""Below 1 / number of patients for any hospital's data set."""
+"""The usual δ, which is below 1 / number of patients for any hospital's data set."""
 
 MEANINGFUL_DELTA = 1e-4
-"""δ is about the probability that ε does not hold. With a large one, any noise has a small ε."""
+"""The largest δ that counts as a protection. δ is about the probability that ε does not hold."""
 
 _LARGEST_EPSILON = 1e9
-"""Beyond it, the search for a μ would be slow, and nothing is protected anyway."""
+"""The ε from which releases are simply added up. The search for their μ would be slow, and they protect nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,12 +33,12 @@ class Loss:
     """An (ε, δ) of differential privacy. An ε of None is not known.
 
     Attributes:
-        epsilon: of the planned rounds.
-        delta: of all these ε but the last.
+        epsilon: the ε of all planned rounds together.
+        delta: the δ that belongs to `epsilon`, `of_change` and `of_repeats`.
         of_change: the ε between two versions of a patient, such as two diagnoses.
-        of_repeats: the ε of all the updates that the gateway lets leave.
+        of_repeats: the ε if rounds are repeated as often as the gateway allows.
         at_default_delta: the ε at `DEFAULT_DELTA`; known only where `delta` is too large.
-        is_estimate: it follows from an estimated number of patients.
+        is_estimate: whether the ε follows from an estimated number of patients.
     """
 
     epsilon: float | None
@@ -54,7 +54,7 @@ class Loss:
 
     @property
     def is_meaningful(self) -> bool:
-        """Whether it is known, and small enough to be called a protection."""
+        """Whether ε is known, and ε and δ are small enough to be called a protection."""
         return self.epsilon is not None and self.epsilon <= MEANINGFUL_EPSILON and not self.has_large_delta
 
 
@@ -73,10 +73,9 @@ def training_loss(plan: Plan, patients: int | None = None, repeats: float = 1.0)
     """Return a training patient's loss through a job's updates; None if they get no noise for each patient.
 
     Args:
-        plan: the job.
-        patients: who train at the site. Without them, and without dp-accounting, only a `targetEpsilon` is known of a
-            task that samples patients.
-        repeats: the most updates over the planned ones.
+        patients: The number of training patients at the site. For a task that samples patients, an ε other than
+            `targetEpsilon` can be computed only with this number and with the package dp-accounting.
+        repeats: The most updates that the gateway lets leave, divided by the number of planned updates.
     """
     private, task = plan.training.differential_privacy, plan.model.built_in_task
     if private is None or not plan.rounds.count:
@@ -96,7 +95,7 @@ def held_out_loss(plan: Plan) -> Loss | None:
 
 
 def loss_of_updates(releases: Sequence[tuple[float, float]]) -> Loss | None:
-    """Return the loss of updates together, given the ε and δ that a gateway stated for each; None if one has none."""
+    """Compose the (ε, δ) that a gateway stated for each update; return None if any update has no guarantee."""
     if not releases or not all(epsilon > 0 and delta < 1 for epsilon, delta in releases):
         return None
     largest_delta = max(delta for _, delta in releases)

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from fedward_protocol.plan import DifferentialPrivacy, Plan
 
 _LEAST_NOISE = 0.05
-"""Where the search for a noise multiplier ends; the accountant's memory grows with 1 / noise²."""
+"""The smallest noise multiplier that the search tries. The accountant's memory grows with 1 / noise²."""
 _WIDEST_INTERVAL = 1e-3
 
 
 @dataclass(frozen=True, slots=True)
 class Sampling:
-    """So many steps, each of which draws every patient with the probability `rate`."""
+    """The Poisson sampling of DP-SGD: each of `steps` steps draws every patient with the probability `rate`."""
 
     rate: float
     steps: int
@@ -61,7 +61,7 @@ class Sampling:
 
 
 def _interval(rate: float, noise_multiplier: float) -> float:
-    """Return the width to which privacy losses are rounded; ε is an upper bound with any.
+    """Return the width to which the accountant rounds privacy losses. Its ε is an upper bound with any width.
 
     Rounding adds to the loss of every step, so it must be small beside that loss's standard deviation. A width that
     is always small would take gigabytes where the losses are large.

@@ -18,10 +18,13 @@ from fedward_protocol.scores.known_metrics import split_name
 from fedward_protocol.tasks import BuiltInTask
 
 SHARE_OF_SUBGROUPS = 1 / 2
-"""Of a test's budget (its μ²), at a site that releases subgroups. The scores of all patients get the rest."""
+"""The share of a test's budget (its μ²) that subgroups get, if a site releases them.
+
+The overall scores get the rest.
+"""
 
 _MOST_REGIONS = 8
-"""With more regions, the noise on each one's Dice would hide it."""
+"""The most regions for which a test releases each region's Dice. With more, the noise would hide these scores."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +32,9 @@ class NoisyScores:
     """The guarantee for the validation and test patients of a job, which the gateway enforces.
 
     Attributes:
-        epsilon: of all scores of the job together, for a patient's contribution against none.
-        delta: likewise.
-        validations: the most that leave a site that trains, whatever the hub repeats. One test leaves besides.
+        epsilon: The ε of all the job's scores together, for adding or removing one patient's contribution.
+        delta: The δ that belongs to `epsilon`.
+        validations: The most validations that leave a training site, whatever the hub repeats. One test leaves too.
     """
 
     epsilon: float
@@ -49,7 +52,7 @@ class NoisyScores:
         return gaussian_epsilon(2 * self.mu, self.delta)
 
     def releases(self, *, is_test: bool) -> int:
-        """Return how many evaluations of these patients may leave."""
+        """Return how many evaluations of the test patients, or else of the validation patients, may leave a site."""
         return 1 if is_test else self.validations
 
     def deviation(self, *, is_test: bool) -> float:

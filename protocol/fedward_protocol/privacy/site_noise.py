@@ -14,7 +14,7 @@ _LEAST_STEPS = 4
 """Rounding steps in a standard deviation of a site's noise. From about two on, the sum of rounded parts cannot be told
 from their sum with independent rounding errors; with coarser steps, rounding would remove the other sites' noise."""
 _MOST_DEVIATIONS = 12
-"""No draw of the noise is larger."""
+"""The largest draw of the noise that is allowed for, in standard deviations."""
 
 
 def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int, largest_weight: float = 0.0) -> float:
@@ -24,8 +24,7 @@ def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int,
     this mean, with factors of about 1 or the learning rate.
 
     Args:
-        plan: the job.
-        multiplier: the whole noise over `sensitivity`; the same at all sites.
+        multiplier: the standard deviation of the whole noise divided by `sensitivity`; the same at all sites.
         sensitivity: the largest L2 norm of one patient's part of the sum.
         patients: the site's number of training patients.
         largest_weight: the largest magnitude in the model that the site received.
@@ -44,7 +43,10 @@ def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int,
 
 
 def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int, largest_weight: float) -> None:
-    """Refuse noise that rounding would remove, or that could exceed the range. No scan or label decides this."""
+    """Refuse noise that rounding would remove, or that could exceed the range of secure aggregation.
+
+    No scan or label decides this.
+    """
     cap, rate = weight_cap(plan), plan.training.optimizer.lr
     share = min(1.0, patients / cap)  # the range applies to the weighted update
     largest = max(1.0, rate) * (share * sensitivity + _MOST_DEVIATIONS * part / cap)

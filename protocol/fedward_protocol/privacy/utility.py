@@ -12,7 +12,7 @@ from fedward_protocol.privacy.sampled import Sampling
 from fedward_protocol.privacy.shared_noise import job_mu, noise_parts
 
 MOST_NOISE = 0.5
-"""Of `noise_to_signal`. Above it, the models that were measured on real data lost much of their accuracy."""
+"""The largest acceptable `noise_to_signal`. Above it, the models measured on real data lost much of their accuracy."""
 _LEAST_KEPT = 0.1
 """The smallest share of an update with which a linear head was measured to keep its AUC. With 0.01 it lost it."""
 
@@ -24,16 +24,16 @@ def noise_to_signal(plan: Plan, parameters: int, patients: Sequence[int]) -> flo
     average out, so the result does not depend on them.
 
     Args:
-        plan: of a built-in task with differential privacy.
-        parameters: that are trained.
-        patients: the training patients of each site.
+        plan: The plan of a built-in task with differential privacy.
+        parameters: The number of trained parameters.
+        patients: The number of training patients at each site.
     """
     variance = sum(_mu(plan, count) ** -2 for count in patients) / noise_parts(plan)
     return math.sqrt(parameters * variance) / sum(patients)
 
 
 def _mu(plan: Plan, patients: int) -> float:
-    """Return about a patient's part in the sum over all steps of a site, over the deviation of its noise."""
+    """Estimate a site's Gaussian-DP μ: one patient's contribution to all steps, divided by the noise's deviation."""
     training = plan.training
     assert training.differential_privacy is not None
     multiplier = training.differential_privacy.noise_multiplier
@@ -57,9 +57,8 @@ def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) 
     """Return a warning if a job would spend its ε on a model that hardly learns.
 
     Args:
-        plan: the job.
-        parameters: that are trained.
-        site_patients: all patients of each site that trains, also those that the job holds out.
+        parameters: The number of trained parameters.
+        site_patients: The number of patients at each training site, including those that the job holds out.
     """
     patients = [training_patients(plan, count) for count in site_patients]
     if not can_be_estimated(plan) or not patients:

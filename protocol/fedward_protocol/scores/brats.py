@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 NAMES = {"wt": "whole tumour", "tc": "tumour core", "et": "enhancing tumour"}
 LABELS = NAMES | {"et_present": "enhancing tumour, where present"}
-"""What follows a metric in the name of a score, such as dice_wt."""
+"""The readable name for each suffix of a BraTS score, such as the wt of dice_wt."""
 
 
 def is_brats(regions: Iterable[str]) -> bool:

@@ -28,7 +28,7 @@ class Metric:
         unit: empty for a pure number.
         digits: decimal places in tables.
         synonyms: other words for it in the names that programs choose.
-        region_rank: from 1, its place among the measures of each region in the built-in segmentation; 0 for others.
+        region_rank: the metric's position, from 1, among those that segmentation reports for each region; else 0.
     """
 
     name: str
@@ -61,7 +61,10 @@ METRICS = (
     Metric("loss", "loss", "minimize"),
     Metric("log_loss", "log loss", "minimize", _NOT_NEGATIVE, synonyms=("logloss", "nll", "cross_entropy")),
 )
-"""The most relevant first. Of several in one name the last counts: dice_loss is a loss."""
+"""The well-known metrics, the most relevant first.
+
+If a name mentions several, the last row wins: dice_loss is a loss.
+"""
 
 _BY_NAME = {metric.name: metric for metric in METRICS}
 _BOOKKEEPING = frozenset({"epoch", "step", "steps", "runtime", "second", "seconds", "time", "lr"})

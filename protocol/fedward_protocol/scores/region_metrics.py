@@ -15,17 +15,23 @@ _ET_PRESENT = "dice_et_present"
 TOO_LARGE = "too_large"
 """The share of a case's regions whose prediction has over `MOST_VOLUME_RATIO` times the label's voxels."""
 TOO_MANY_PIECES = "too_many_pieces"
-"""Likewise for over `MOST_PIECES_RATIO` times the label's connected components, plus `SPARE_PIECES`."""
+"""The share of a case's regions that are predicted in too many connected components.
+
+The limit is `MOST_PIECES_RATIO` times the label's components, plus `SPARE_PIECES`.
+"""
 EXCESS = (TOO_LARGE, TOO_MANY_PIECES)
-"""These serve the warnings about a poor model, and are in no table of scores."""
+"""The metrics of oversized or scattered predictions.
+
+They serve the warnings about a poor model, and are in no table.
+"""
 MOST_VOLUME_RATIO = 2
 MOST_PIECES_RATIO = 3
 SPARE_PIECES = 5
 
 WAS_POOR = "was_poor"
-"""It is 1 if a case's mean Dice is below `POOR_DICE`, and otherwise 0."""
+"""The metric that is 1 if a case's mean Dice is below `POOR_DICE`, and otherwise 0."""
 WAS_DOUBTED = "was_doubted"
-"""It is 1 if `fedward predict` would give the case a note because of its confidence."""
+"""The metric that is 1 if `fedward predict` would give the case a note because of its confidence."""
 WAS_POOR_AND_DOUBTED = "was_poor_and_doubted"
 DOUBTS = (WAS_POOR, WAS_DOUBTED, WAS_POOR_AND_DOUBTED)
 AUXILIARY = (*EXCESS, *DOUBTS)
@@ -48,7 +54,7 @@ def auxiliary_among(names: Collection[str]) -> set[str]:
 
 
 def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
-    """Return the metrics that a case can have, in a job that allows `most`."""
+    """Return the names of the metrics that a case can have, in a job that allows at most `most` metrics."""
     means = [metric for metric in MEASURES if with_surface_dice or metric != "surface_dice"]
     names = list(means)
     if "et" in regions and len(means) + 2 * len(regions) < needed_metrics(len(regions)):
@@ -60,7 +66,7 @@ def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_
 
 
 def of_regions(measure: str, plan: Plan) -> list[str]:
-    """Return the metrics of the regions that a plan names. A case's measure is the mean of those that it has."""
+    """Return the name of a measure's metric for each region that the plan lists, such as dice_liver."""
     return [f"{measure}_{region}" for region in plan.data.regions or ()]
 
 
@@ -70,9 +76,9 @@ def revealing_metrics(
     """Return the further metrics to withhold, because a withheld number could be computed from them.
 
     Args:
-        counts: the cases of each metric of an evaluation.
-        withheld: those of them that describe too few patients.
-        without_count: those that may leave only without their number of cases.
+        counts: the number of cases behind each metric of an evaluation.
+        withheld: the metrics that are withheld already, because they describe too few patients.
+        without_count: the metrics that may leave only without their number of cases.
         keep: the metric that selects the model; another one is withheld instead where that suffices.
     """
     found = set()
@@ -100,5 +106,5 @@ def revealing_metrics(
 
 
 def _second_region(regions: set[str], padded: set[str], counts: Mapping[str, int]) -> str:
-    """Return the rarest region but one whose count is padded."""
+    """Return the region's metric with the fewest cases, apart from the alphabetically first one in `padded`."""
     return min(regions - {min(padded)}, key=lambda name: (counts[name], name))

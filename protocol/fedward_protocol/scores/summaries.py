@@ -25,9 +25,9 @@ class Summaries:
         moments: the sums of each metric.
         histograms: the histogram of each class; an empty one was withheld.
         gains: each metric's sums for the delivered model minus the model that the site trained alone.
-        noisy: replaces all of these in a job with `evaluation.noise`.
-        subgroups: of a test with `evaluation.subgroups`.
-        label_check: the site's latest, which may be of an earlier model.
+        noisy: the sums that replace `moments`, `histograms` and `gains` in a job with `evaluation.noise`.
+        subgroups: the sums of each subgroup, in a test with `evaluation.subgroups`.
+        label_check: the result of the site's latest check of labels, which may have used an earlier model.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
@@ -50,7 +50,7 @@ class Summaries:
         )
 
     def message(self) -> pb.Summaries:
-        """Return the form on the wire."""
+        """Return the summaries as a protobuf message."""
         return pb.Summaries(
             moments={name: pb.Moments(**asdict(each)) for name, each in self.moments.items()},
             histograms={name: pb.Histogram(**asdict(each)) for name, each in self.histograms.items()},

@@ -17,10 +17,10 @@ from fedward_protocol.scores.estimates.predictions import Floats
 from fedward_protocol.scores.estimates.roc import effective_cases, pooled_auc, spread
 
 _FEWEST_CASES = 10
-"""Of each label."""
+"""The fewest positive cases, and the fewest negative ones, from which calibration is estimated."""
 _MOST_STEPS = 100
 _LONGEST_STEP = 1.0
-"""Newton's method overshoots far from the optimum."""
+"""The largest change of a coefficient in one step, because Newton's method overshoots far from the optimum."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Co
 
 
 class _Regression:
-    """The coefficients are added to those of a calibrated model; the last is the one of interest."""
+    """A logistic regression of the label on the logit. Its last coefficient is the wanted slope or intercept."""
 
     def __init__(self, *, is_slope: bool) -> None:
         self._is_slope = is_slope

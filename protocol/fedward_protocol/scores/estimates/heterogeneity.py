@@ -26,7 +26,7 @@ class Variation:
 
 
 def of_means(sites: Iterable[Moments]) -> Variation | None:
-    """Compare means by the variance within all sites, as an analysis of variance does; None if there is none."""
+    """Return Cochran's Q of the sites' means, from the pooled variance within sites; None without such a variance."""
     parts = [each for each in sites if each.patients]
     total = sum(parts, Moments())
     within = sum(each.squares - each.sum * each.mean for each in parts)
@@ -37,7 +37,7 @@ def of_means(sites: Iterable[Moments]) -> Variation | None:
 
 
 def of_aucs(sites: Iterable[Histogram]) -> Variation | None:
-    """Compare AUCs by the variances that they would have if all were equal; None if fewer than two sites have one."""
+    """Return Cochran's Q of the sites' AUCs, with variances at their common mean; None with fewer than two AUCs."""
     parts = [
         (site.auc, effective_cases([site.positive]), effective_cases([site.negative]))
         for site in sites

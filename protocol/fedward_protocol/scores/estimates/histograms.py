@@ -49,7 +49,7 @@ class Cell:
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """The cases of a class, or all others.
+    """The histogram of either the positive or the negative cases of one class.
 
     Attributes:
         cells: the cells in the order of their scores.
@@ -70,7 +70,7 @@ class Group:
         return sum(cell.patients for cell in self.cells)
 
     def check(self) -> None:
-        """Raise ValueError if no scores give this group."""
+        """Raise ValueError if the group has too many cells, or counts or sums that no real scores could produce."""
         if len(self.cells) > _MOST_GROUP_CELLS:
             raise ValueError(f"a histogram has {len(self.cells)} cells, {_MOST_GROUP_CELLS} at most")
         for cell in self.cells:
@@ -91,10 +91,10 @@ class Histogram:
     """One class against the rest at one site.
 
     Attributes:
-        auc: the site's own, from the exact scores.
-        threshold: the groups' `correct` counts a case as predicted from this probability upwards.
-        is_most_probable: it does so if the class is the most probable of its target. Only the built-in task states
-            either rule, and only since version 0.4.
+        auc: The site's own AUC, from the exact scores.
+        threshold: The probability from which the class counted as predicted, for the groups' `correct`.
+        is_most_probable: Whether the class instead counted as predicted if it was its target's most probable one.
+            Only the built-in task states either rule, and only since version 0.4.
     """
 
     positive: Group = Group()
@@ -104,7 +104,7 @@ class Histogram:
     is_most_probable: bool = False
 
     def check(self) -> None:
-        """Raise ValueError if no scores give this histogram."""
+        """Raise ValueError if the histogram has values that no real scores could produce."""
         self.positive.check()
         self.negative.check()
         if self.auc is not None and not (0 <= self.auc <= 1 and self.positive.cells and self.negative.cells):
@@ -125,7 +125,7 @@ def histograms(
         scores: probabilities, (cases,) or (cases, classes).
         labels: class numbers (cases,), or 0 and 1 (cases, classes) if a case can have several. NaN means unknown.
         patients: each case's patient. Without them, each case is a patient.
-        classes: names; by default the classes' numbers.
+        classes: the names of the classes; by default their numbers.
 
     Raises:
         ValueError: the arguments do not fit together, or the scores are no probabilities.
@@ -219,9 +219,9 @@ def _design_effect(scores: Floats, patients: NDArray[np.intp]) -> float:
 
 
 def _merge(cells: Sequence[Cell], size: Callable[[Cell], int], least: int) -> tuple[Cell, ...]:
-    """Merge neighbours until each has the size `least`, which all together must have.
+    """Merge neighbouring cells until each has a `size` of at least `least`. Their total size must reach `least`.
 
-    Small cells pass over one that is large enough, so that tied scores, such as exactly 1, stay tied.
+    Merging skips a cell that is large enough already, so that tied scores, such as exactly 1, stay tied.
     """
     large = [cell for cell in cells if size(cell) >= least]
     merged: list[Cell] = []

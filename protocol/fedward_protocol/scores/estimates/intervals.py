@@ -48,7 +48,7 @@ def wilson_interval(share: float, count: float) -> Estimate:
 def weighted_share(shares: Sequence[tuple[Estimate, int]], biases: Sequence[float] = ()) -> Estimate:
     """Return the weighted mean of independent shares, such as the sites' AUCs with their numbers of pairs.
 
-    The interval combines theirs (MOVER; Zou and Donner, 2008). A share without one can be anything from 0 to 1.
+    The shares' intervals are combined by MOVER (Zou and Donner, 2008). A missing interval counts as 0 to 1.
     `biases` are margins by which the intervals were widened for an error that all shares have in common. They do not
     average out, so they are taken off first and added after combining.
     """

@@ -44,7 +44,7 @@ class Moments:
         return self.sum / self.patients if self.patients else math.nan
 
     def check(self) -> None:
-        """Raise ValueError if no scores have these sums."""
+        """Raise ValueError if no real scores could produce these counts and sums."""
         sums = (self.sum, self.squares, self.cubes)
         if not all(abs(each) < _LARGEST_SUM for each in sums):
             raise ValueError("a sum of scores is not finite, or too large")
@@ -82,7 +82,7 @@ def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> 
     """Return the mean with Student's interval, extended towards the longer tail by Hall's transformation.
 
     Args:
-        moments: those of one site, or the sum of several.
+        moments: the moments of one site, or the sum of several sites' moments.
         limits: the range of the score. If it is 0 to 1 and all scores are 0 or 1, the interval is Wilson's.
     """
     count = moments.patients

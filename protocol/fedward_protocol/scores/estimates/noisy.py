@@ -65,7 +65,7 @@ class NoisySummary:
         return bool(self.means or self.classes)
 
     def check(self) -> None:
-        """Raise ValueError if no gateway releases such sums."""
+        """Raise ValueError if any sums have a wrong number of entries, impossible values or no noise."""
         for sums in self.means.values():
             sums.check(MEAN_ENTRIES - 1, MEAN_ENTRIES)
         for sums in self.classes.values():
@@ -159,7 +159,7 @@ def decision_scores(sums: NoisySums, threshold: float) -> dict[str, NoisyScore]:
 
 
 def interpolation_errors(sums: NoisySums, threshold: float) -> dict[str, float]:
-    """Return how far each of `decision_scores` is from those at the neighbouring thresholds, if it is between."""
+    """Return the largest error of each of `decision_scores` from interpolation; empty for one of `THRESHOLDS`."""
     if np.isclose(THRESHOLDS, threshold, rtol=1e-9, atol=0).any():
         return {}
     above = int(np.searchsorted(THRESHOLDS, threshold))
@@ -189,7 +189,7 @@ def _best_threshold(sums: NoisySums) -> float | None:
 
 
 def _falling_shares(group: Floats) -> Floats:
-    """Return the share of a group above each threshold, by isotonic regression: the least of the largest means."""
+    """Return the share of a group above each threshold, made non-increasing by isotonic regression."""
     shares = _ABOVE @ group / (_COUNT @ group)
     fitted = np.full(len(shares), np.inf)
     for start in range(len(shares)):

@@ -36,7 +36,10 @@ _LARGEST = 1e12
 
 @dataclass(frozen=True, slots=True)
 class NoisySums:
-    """The entries of a mean or a class, each with independent noise of this standard deviation."""
+    """The sums over patients for one metric or class.
+
+    Each has independent noise of the standard deviation `deviation`.
+    """
 
     values: tuple[float, ...]
     deviation: float
@@ -55,7 +58,7 @@ class NoisySums:
 
 
 def mean_contributions(scores: Floats, patients: NDArray[np.intp]) -> Floats:
-    """Return (patients, `MEAN_ENTRIES`), from the mean of each patient's cases.
+    """Return what each patient adds to a metric's sums, as (patients, `MEAN_ENTRIES`). A patient's cases are averaged.
 
     Args:
         scores: from 0 to 1, (cases,); NaN for a case without this score.
@@ -69,10 +72,10 @@ def mean_contributions(scores: Floats, patients: NDArray[np.intp]) -> Floats:
 
 
 def class_contributions(probabilities: Floats, labels: Floats, patients: NDArray[np.intp]) -> Floats:
-    """Return (patients, 2 × `GROUP_ENTRIES`). A patient's cases share that patient's weight equally.
+    """Return what each patient adds to a class's sums, as (patients, 2 × `GROUP_ENTRIES`). Their cases are averaged.
 
     Args:
-        probabilities: of the class, (cases,).
+        probabilities: each case's predicted probability of the class, (cases,).
         labels: 1 for a case of the class, 0 for another one, NaN if that is unknown.
         patients: each case's patient.
     """

@@ -234,7 +234,7 @@ def newcombe_limits(auc: float, positives: float, negatives: float) -> tuple[flo
 
 
 def _newcombe_limit(auc: float, end: float, positives: float, negatives: float) -> float:
-    """Return the true AUC, towards `end`, that the measured one just allows under Hanley and McNeil's variance."""
+    """Find one limit of Newcombe's interval by bisection: the lower one if `end` is 0, the upper one if it is 1."""
     allowed = auc
     for _ in range(40):
         middle = (allowed + end) / 2
@@ -250,7 +250,7 @@ def _has_both_labels(sites: Sequence[Histogram]) -> bool:
 
 
 def effective_cases(groups: Sequence[Group]) -> float:
-    """Return the number of independent cases that would be as informative."""
+    """Return the groups' effective sample size: their number of cases divided by their mean design effect."""
     return sum(group.cases for group in groups) ** 2 / sum(group.cases * group.design_effect for group in groups)
 
 
@@ -263,7 +263,7 @@ def _range(cell: Cell) -> tuple[int, int]:
 
 
 def spread(group: Group) -> Floats:
-    """Return the cases in each bin, those of a cell evenly over its range."""
+    """Return the number of cases in each bin, with each cell's cases spread evenly over the cell's range."""
     counts = np.zeros(_BINS)
     for cell in group.cells:
         start, stop = _range(cell)

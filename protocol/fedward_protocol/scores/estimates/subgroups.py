@@ -19,7 +19,7 @@ _MOST_CASES = 2**32
 
 @dataclass(frozen=True, slots=True)
 class Decisions:
-    """The cases of a class, or all others, and how many of them the classifier gets right."""
+    """The counts of either the positive or the negative cases of a class, and how many the classifier gets right."""
 
     patients: int = 0
     cases: int = 0
@@ -29,7 +29,7 @@ class Decisions:
         return Decisions(self.patients + other.patients, self.cases + other.cases, self.correct + other.correct)
 
     def check(self) -> None:
-        """Raise ValueError if no cases give these counts."""
+        """Raise ValueError if the counts contradict each other or are too large."""
         fit_cases = max(self.patients, self.correct) <= self.cases <= _MOST_CASES
         if not fit_cases or (self.cases and not self.patients):
             raise ValueError("a subgroup has impossible counts")
@@ -47,14 +47,14 @@ class SubgroupSums:
     """One metric or class of the test patients who have one value in a column.
 
     Attributes:
-        column: as the plan spells it.
-        value: likewise.
-        name: of the metric or the class.
-        moments: of a metric.
-        positive: of a class.
-        negative: likewise.
-        auc: of a class, if it has positive and negative cases.
-        noisy: replaces these four in a job with `evaluation.noise`.
+        column: The column that defines the subgroup, as the plan spells it.
+        value: The subgroup's value in that column, as the plan spells it.
+        name: The name of the metric or the class.
+        moments: The sums of a metric's scores; None for a class.
+        positive: The counts of a class's positive cases; None for a metric.
+        negative: The counts of a class's negative cases; None for a metric.
+        auc: A class's AUC, if the subgroup has positive and negative cases.
+        noisy: The sums that replace `moments`, `positive`, `negative` and `auc` in a job with `evaluation.noise`.
     """
 
     column: str
@@ -67,7 +67,7 @@ class SubgroupSums:
     noisy: NoisySums | None = None
 
     def check(self) -> None:
-        """Raise ValueError if no gateway releases such sums."""
+        """Raise ValueError if any of the sums, the counts or the AUC is impossible."""
         for part in (self.moments, self.positive, self.negative):
             if part is not None:
                 part.check()

@@ -14,7 +14,7 @@ from fedward_protocol.scores.estimates.roc import effective_cases, per_class, sp
 
 _CALIBRATION_GROUPS = 10
 _FEWEST_CASES = 10
-"""In a group of the calibration curve."""
+"""The fewest cases that the groups of the calibration curve have on average."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,8 +22,8 @@ class CalibrationPoint:
     """Cases with similar probabilities: their mean probability, and the share of them that is positive.
 
     Attributes:
-        low: of the share's 95 % interval.
-        high: likewise.
+        low: the lower limit of the observed share's 95 % interval.
+        high: the upper limit of that interval.
         below: the probability at which the next group begins.
         error_bound: how far merged cells can have moved the share.
     """
@@ -96,14 +96,14 @@ def curve_error(sites: Sequence[Histogram], thresholds: Sequence[float]) -> floa
 
 
 def _cases_from(group: Group, threshold: float) -> tuple[int, int, int]:
-    """Return an estimate of the cases from a probability upwards, and the least and the most that they can be."""
+    """Return an estimate, a lower bound and an upper bound of the number of cases at or above a threshold."""
     least, most = (int(each[0]) for each in _range_from([group], position_of(np.array([threshold]))))
     estimate = round(float(spread(group)[_probabilities() >= threshold].sum()))
     return min(max(estimate, least), most), least, most
 
 
 def _range_from(groups: Sequence[Group], positions: Floats) -> tuple[Floats, Floats]:
-    """Return the least and the most cases from each position among the bins upwards.
+    """Return lower and upper bounds of the number of cases at or above each position, given as unrounded bin numbers.
 
     By Cantelli's inequality, at most the share v / (v + d²) of a cell with variance v lies d or more above its mean.
     """
