@@ -59,7 +59,7 @@ def uses_probe(draft: Draft, pool: Pool) -> bool:
     if (draft.get("rounds.count") or _ROUNDS) < _FEWEST_ROUNDS or _affords_a_unet(draft, pool):
         return False
     # For volumes, no measurement shows yet that it beats DP-SGD.
-    with draft.at_effort("quick"):
+    with draft.at_effort(effort="quick"):
         return pool.dimensions == 2 and suits_slices(draft, pool)
 
 
@@ -75,7 +75,7 @@ def configure_probe(draft: Draft, pool: Pool, channels: int, outputs: int, memor
     draft.choose("model.network.name", DINOV2_PROBE, reason)
     draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
     draft.keep("training.batchSize")
-    with draft.at_effort("quick"):  # the backbone's features are best for crops of that size
+    with draft.at_effort(effort="quick"):  # the backbone's features are best for crops of that size
         geometry = choose_slices(draft, pool, outputs, memory_gib)
     state_ceilings(draft, pool)
     choose_fitted_windows(draft, pool)

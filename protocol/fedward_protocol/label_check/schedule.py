@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fedward_protocol.plan import Filter, GaussianNoise, Plan, SparseVector
+from fedward_protocol.plan.model import DINOV2_PROBE
 
 _EARLIEST_COMPLETE = 6
 """The check of all cases aims for the job's middle, but not for an earlier round: that model has learnt too little."""
@@ -27,7 +28,8 @@ def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
 
 def checks_labels(plan: Plan) -> bool:
     """Return whether a built-in task checks labels. A probe's pass over whole volumes would outlast its training."""
-    return not plan.model.is_probe or len(plan.training.patch) == 2
+    network = plan.model.network
+    return network is None or network.name != DINOV2_PROBE or len(plan.training.patch) == 2
 
 
 def sample_round(plan: Plan) -> int:
