@@ -38,9 +38,9 @@ from fedward_server.state import JobState
 from fedward_server.unmasking import UnmaskedMean
 
 LARGEST_BLOCK = 65_536
-"""Elements: 256 KiB of fp32, so that a sum, a product and an update's block fit a core's cache."""
+"""The most elements in a block: 256 KiB of fp32, so that a sum, a product and an update's block fit a core's cache."""
 ALL_BLOCKS = 1 << 20
-"""Elements of all sites' blocks together: more sites make the blocks smaller, not the memory larger."""
+"""The most elements in all sites' blocks together: more sites make the blocks smaller, not the memory larger."""
 SMALLEST_BLOCK = 4_096
 
 
@@ -75,7 +75,7 @@ class Updates:
         return [update.values.read(name, start, stop) for update in self.updates]
 
     def blocks(self) -> Iterator[tuple[str, int, int]]:
-        """Yield (name, start, stop) over all elements."""
+        """Yield (tensor name, start, stop) for each block of the model's elements."""
         return blocks(self.layout, max(SMALLEST_BLOCK, min(LARGEST_BLOCK, ALL_BLOCKS // len(self))))
 
     def shares(self) -> list[float]:
@@ -90,7 +90,7 @@ Combine = Callable[[Sequence[Values]], Values]
 
 @dataclass(frozen=True, slots=True)
 class Combination:
-    """A rule that is ready for one round.
+    """An aggregation rule, prepared for one round's updates.
 
     Attributes:
         shares: the weight of each update in the aggregate, in site order; they add up to 1.
@@ -217,7 +217,7 @@ def optimize(rule: Aggregation, moments: Sequence[Values], average: Values) -> V
     Args:
         rule: FedAvgM, FedAdam or FedYogi; others return the average.
         moments: one block for each of `initial_moments`, shape (block,).
-        average: shape (block,).
+        average: a block of the averaged update, shape (block,).
     """
     match rule:
         case FedAvgM():
@@ -249,10 +249,10 @@ class Aggregated:
 
 
 def check_enough(rule: Aggregation, updates: int) -> None:
-    """Check that the rule holds for this number of updates, or for a quorum of it.
+    """Check that this number of updates is enough for the aggregation rule.
 
     Raises:
-        RefusedError: QUORUM_LOST; the detail says how many it takes.
+        RefusedError: QUORUM_LOST; the detail says how many the rule needs.
     """
     if updates < rule.fewest_updates:
         needs = f"{rule.algorithm} as configured takes {rule.fewest_updates} updates, not {updates}"

@@ -1,4 +1,4 @@
-"""What all calls of the service share: the caller, and refusing it."""
+"""Helpers for all calls of the service: identify the caller, and refuse a call."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def hub_identity(job: Job) -> Identity:
 
 
 def peer_name(context: Context) -> str:
-    """Return the caller's name, "" where it has none; the call itself refuses such a caller."""
+    """Return the name in the caller's certificate, or "" if it has none."""
     try:
         return peer_identity(context).name
     except RefusedError:

@@ -43,7 +43,7 @@ class Connection:
     delivering_at: float | None = None
     """When the site last requested or read a model after the job had completed."""
     is_delivered: bool = False
-    """Whether that transfer has reached its end."""
+    """Whether the site has downloaded the completed job's model to its end."""
 
 
 class Connections:
@@ -57,7 +57,7 @@ class Connections:
         return self._connections[site]
 
     def connect(self, site: str, now: float) -> Session:
-        """Begin a session, and end the one that the site still had."""
+        """Begin a session, and end the site's previous one if it is still open."""
         connection = self._connections[site]
         if connection.session is not None:
             connection.session.over.set()
@@ -108,7 +108,7 @@ class ChangeNotifier:
         self._subscribers: dict[asyncio.Event, str | None] = {}
 
     def notify(self, site: str | None = None) -> None:
-        """Wake all subscribers; for a change that concerns one site, not those of the other sites."""
+        """Wake all subscribers or, if `site` is given, all except those that subscribed for another site."""
         for subscriber, interest in self._subscribers.items():
             if site is None or interest in (None, site):
                 subscriber.set()

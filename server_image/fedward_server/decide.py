@@ -13,7 +13,7 @@ from fedward_server.state import JobState, Phase, Step
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """Which sites are expected to deliver, which have and when, and which are away since when; in Unix seconds."""
+    """The sites whose results are expected, have arrived, or are disconnected; times are Unix seconds."""
 
     expected: frozenset[str]
     arrived: Mapping[str, float]
@@ -24,7 +24,7 @@ class Delivery:
 
 @dataclass(frozen=True, slots=True)
 class Proceed:
-    """The job goes on now."""
+    """The verdict that the current phase is over and the job continues."""
 
     why: str = ""
 
@@ -111,7 +111,7 @@ Decision = Record | Aggregate | Wait
 
 
 def decide(state: JobState, away: Mapping[str, float], now: float, *, waits_for_repair: bool = False) -> Decision:
-    """Return what comes next; the answer depends on the arguments only, so it may be asked for at any time.
+    """Return the aggregator's next action. It depends only on the arguments, so the call can be repeated.
 
     With `waits_for_repair`, failed sites do not end the job: its round stays open until they join again.
     """
@@ -136,7 +136,7 @@ def decide(state: JobState, away: Mapping[str, float], now: float, *, waits_for_
 
 
 def _is_repairable(decision: Record | Wait, state: JobState) -> bool:
-    """Return whether the quorum is lost to sites that may return, which revoked ones do not."""
+    """Return whether the decision fails the job for a lost quorum that failed sites could restore by rejoining."""
     event = decision.event if isinstance(decision, Record) else None
     is_lost = isinstance(event, events.JobFailed) and event.reason is Reason.QUORUM_LOST
     return is_lost and len(state.expected_sites) >= state.plan.rounds.quorum
@@ -165,7 +165,7 @@ def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Rec
 
 
 def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
-    """Decide for a round of which too few masking sites are connected; None for any other round.
+    """Wait or fail if fewer than a quorum of the round's masking sites are connected; otherwise return None.
 
     Only another attempt has new masks, so this one fails as soon as enough of the job's sites are there to start it.
     """
@@ -218,7 +218,10 @@ def _decide_evaluation(state: JobState, away: Mapping[str, float], now: float) -
 
 
 def _decide_test(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
-    """Wait for each site that has not failed until the deadline. A test needs no quorum, and cannot be made up for."""
+    """Complete the job once each site has sent its test, has failed, or has missed its deadline.
+
+    A quorum does not end the wait, because a missing test cannot be added later.
+    """
     plan = state.plan
     allowed_s = plan.rounds.deadline_s + plan.rounds.grace_s
 

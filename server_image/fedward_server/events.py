@@ -11,7 +11,7 @@ from fedward_protocol.reasons import Reason
 
 
 class Record(BaseModel):
-    """Immutable, closed to unknown fields; digests are hexadecimal in JSON."""
+    """The base of the journal's records: immutable, without unknown fields, and with hexadecimal digests in JSON."""
 
     model_config = ConfigDict(
         frozen=True, extra="forbid", ser_json_bytes="hex", val_json_bytes="hex", ser_json_inf_nan="strings"
@@ -83,7 +83,7 @@ class AttemptStarted(Event):
 
 
 class SiteJoined(Event):
-    """A site connected for the first time, with other counts, or after a failure."""
+    """A site connected for the first time, with changed numbers of cases, or after a failure."""
 
     kind: Literal["SiteJoined"] = "SiteJoined"
     site: str
@@ -123,7 +123,7 @@ class MaskingPosted(Event):
 
 
 class MaskingStepClosed(Event):
-    """All posts of a step are there, or enough."""
+    """A step of secure aggregation is over, because all sites or a quorum have answered."""
 
     kind: Literal["MaskingStepClosed"] = "MaskingStepClosed"
     step: int
@@ -140,21 +140,21 @@ class UpdateArrived(Event):
     nbytes: int
     samples: int
     masked_samples: int = 0
-    """Instead of `samples`, with secure aggregation."""
+    """The masked number of training cases, which replaces `samples` with secure aggregation."""
     report: Report
     release: Release | None
     submit_seconds: float
     nbytes_down: int = Field(0, exclude_if=lambda value: not value)
-    """The size of the files that the site fetched for this; 0 stands for one whole model."""
+    """The bytes that the site downloaded for this round; 0 stands for one whole model."""
 
 
 class RoundClosed(Event):
-    """These updates make the next model, whatever happens afterwards."""
+    """A round is closed: the updates in `counted` make the next model, whatever happens afterwards."""
 
     kind: Literal["RoundClosed"] = "RoundClosed"
     round: int
     counted: Mapping[str, bytes]
-    """Site to the digest of its update."""
+    """The digest of each counted update, by site."""
     missing: tuple[str, ...]
     why: str
 
@@ -178,7 +178,7 @@ class SiteEvaluated(Event):
     metrics: Mapping[str, Mean]
     seconds: float
     nbytes_down: int = Field(0, exclude_if=lambda value: not value)
-    """The size of the files that the site fetched for this; 0 stands for one whole model."""
+    """The bytes that the site downloaded for this evaluation; 0 stands for one whole model."""
     summaries: bytes = Field(b"", exclude_if=lambda value: not value)
     """A serialised `Summaries` message."""
 
@@ -242,7 +242,7 @@ def to_json(event: AnyEvent) -> str:
 
 
 def from_json(text: str) -> AnyEvent:
-    """Read an event back.
+    """Parse an event that `to_json` has serialised.
 
     Raises:
         pydantic.ValidationError: the text is no event of this version.

@@ -26,15 +26,18 @@ from fedward_server.messages import History, job_status
 from fedward_server.state import JobState, replay
 
 PLAN, HISTORY, MODEL, END = "plan.json", "history.bin", "model.safetensors", "end"
-"""Members of the stream. The history is observations as the hub gets them, the status first, each behind its length;
-the last one is empty and marks the end."""
+"""The file names in the tar stream.
+
+The history is a series of length-prefixed `Observation` messages, the status first. The empty file `END` marks a
+complete stream.
+"""
 
 _LENGTH_BYTES = 4
 _ENDS = frozenset({signal.SIGTERM, signal.SIGINT})
 
 
 def export(state: Path, plan_file: Path, out: IO[bytes]) -> None:
-    """Write an export.
+    """Write a job's plan, history and best model to `out` as a tar stream.
 
     Args:
         state: folder of the journal and the models; nothing is written there.
@@ -43,7 +46,7 @@ def export(state: Path, plan_file: Path, out: IO[bytes]) -> None:
 
     Raises:
         FileNotFoundError: there is no journal, so nothing was ever begun.
-        JournalError: it was written by a newer version.
+        JournalError: the journal was written by a newer version.
     """
     plan = Plan.parse(plan_file.read_bytes())
     with reading(state, plan) as left, tarfile.open(fileobj=out, mode="w|", format=tarfile.PAX_FORMAT) as tar:
@@ -69,11 +72,11 @@ class Left:
 
 @contextmanager
 def reading(state: Path, plan: Plan) -> Iterator[Left]:
-    """Open an ended job's folder for the block; nothing is written there.
+    """Read an ended job's history and model, which are valid inside the `with` block. The folder is not changed.
 
     Raises:
         FileNotFoundError: there is no journal, so nothing was ever begun.
-        JournalError: it was written by a newer version, or is damaged.
+        JournalError: the journal was written by a newer version, or is damaged.
     """
     with tempfile.TemporaryDirectory() as scratch:
         journal = _copied(state, Path(scratch))
@@ -92,7 +95,10 @@ def _history(job: JobState, journal: Path) -> Iterator[pb.Observation]:
 
 
 def _copied(state: Path, scratch: Path) -> Path:
-    """Copy the journal: SQLite writes beside one even to read it, and a killed one's last events are in its log."""
+    """Copy the journal and its write-ahead log to `scratch`, and return the copy's path.
+
+    SQLite writes beside a database even to read it, and a killed aggregator's last events are only in the log.
+    """
     shutil.copyfile(state / "journal.db", scratch / "journal.db")
     if (state / "journal.db-wal").exists():
         shutil.copyfile(state / "journal.db-wal", scratch / "journal.db-wal")
@@ -111,7 +117,7 @@ def _add(tar: tarfile.TarFile, name: str, content: bytes) -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Write the stream to standard output, or hold the pod open for that; return the exit code."""
+    """Write the export to standard output or, with `--hold`, wait for a signal; return the exit code."""
     parser = argparse.ArgumentParser(prog="fedward_server.export", description=__doc__)
     parser.add_argument("--hold", action="store_true", help="only wait until the pod is deleted")
     parser.add_argument("--state", type=Path, default=Path("/state"), help="folder of the journal and the models")

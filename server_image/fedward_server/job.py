@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 
 
 class Job:
-    """A job's state, and everything that moves it on.
+    """A running job: its state, its storage, and the loop that advances it.
 
     The state changes only in `record`, after the event is durable, so everything in `state` survives a crash.
     """
@@ -84,7 +84,7 @@ class Job:
         return self._layout
 
     async def exponents(self) -> Sequence[int]:
-        """Return the ranges of the round's updates for secure aggregation; empty where nothing needs them."""
+        """Return the exponents of the tensors' fixed-point ranges; empty except while sites mask their updates."""
         masking, model = self.state.masking, self.state.latest
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
@@ -142,7 +142,7 @@ class Job:
                     await wait_for_change(self.clock, changed, until)
 
     async def _step(self, initial: Path) -> float | None:
-        """Do the next thing; return until when there is nothing else to do."""
+        """Carry out the next decision; return the Unix time of the next step, or None to wait for a change."""
         now = self.clock.now()
         check_enough(self.plan.aggregation, self.plan.rounds.quorum)
         for site in self.connections.expire(now):

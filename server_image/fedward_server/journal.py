@@ -29,7 +29,7 @@ class JournalError(Exception):
 
 
 class Journal:
-    """The events in order.
+    """A job's events, stored in order in SQLite.
 
     The connection has a thread of its own, because a commit waits for the disk while the event loop must answer
     heartbeats. It keeps SQLite's exclusive lock, so that two aggregators never write to one journal.
@@ -44,7 +44,7 @@ class Journal:
         """Open or create the journal and return all events, or the first `most`.
 
         Raises:
-            JournalError: it cannot be used.
+            JournalError: the journal cannot be used.
         """
         return await self._run(self._open, most)
 

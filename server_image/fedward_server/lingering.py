@@ -1,4 +1,4 @@
-"""Keep an ended job's aggregator up while the sites read the end and fetch the delivered model."""
+"""Keep an ended job's aggregator up while the sites receive the outcome and fetch the delivered model."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from fedward_server.connections import wait_for_change
 from fedward_server.job import Job
 
 LINGER_S = 10.0
-"""How long connected sites have to read the end, and to request the model."""
+"""How long connected sites have to receive the job's outcome, and to request the model."""
 PAUSE_S = 60.0
-"""After the model's latest chunk: for a gateway to restart and resume, or a trainer to hand over its files."""
+"""How long to wait after a model's latest chunk, so that a gateway can restart or a trainer hand over its files."""
 LONGEST_S = 3600.0
-"""No site holds up the end for longer, unless a round may take longer."""
+"""The longest wait for sites after the job's end, unless a round's deadline is longer."""
 
 
 async def wait_for_sites(job: Job) -> None:
-    """Wait until each site has left without a transfer to resume, or has used up its time."""
+    """Wait until each site has disconnected with no download of the model unfinished, or has timed out."""
     ended_at = job.clock.now()
     latest = ended_at + max(LONGEST_S, job.plan.rounds.deadline_s)
     with job.changes.subscribe() as changed:

@@ -31,8 +31,10 @@ from fedward_server.state import JobState, Phase, apply, begin
 from fedward_server.uploads import Uploads
 
 COMPLETED, UNREADY, FAILED, STOPPED = 0, 1, 3, 143
-"""Exit codes. After UNREADY (a port is taken, the journal cannot be read) another start may help; 143 is a shell's for
-what SIGTERM ended."""
+"""Exit codes. STOPPED is the code that a shell reports after SIGTERM.
+
+After UNREADY (a port is taken, the journal cannot be read) another start may help.
+"""
 
 HUB_LINGER_S = 600.0
 """How long the hub has to read the job's end. Its operator may be restarting."""
@@ -43,7 +45,7 @@ _log = logging.getLogger(__name__)
 
 
 class StartError(Exception):
-    """The aggregator cannot start from what it was given."""
+    """The plan is unreadable, or the plan or the attempt does not match the state folder."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -116,7 +118,7 @@ async def _until_over(job: Job, service: Aggregator, initial: Path, stopped: asy
 
 
 async def wait_for_readers(job: Job, service: Aggregator) -> None:
-    """Wait until the sites and the hub have read the end."""
+    """Wait until the sites and the hub have received the job's outcome, or have timed out."""
     ended_at = job.clock.now()
     await wait_for_sites(job)
     await _wait_until(service.end_observed.is_set, job, ended_at + HUB_LINGER_S)

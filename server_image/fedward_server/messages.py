@@ -26,7 +26,7 @@ _AWAITED = {
 
 
 def check_caller(peer: Identity, *allowed: Identity) -> None:
-    """Check that the caller is one of these.
+    """Check that the caller has one of the `allowed` identities.
 
     Raises:
         RefusedError: IDENTITY_MISMATCH.
@@ -91,8 +91,7 @@ def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None
 
     Args:
         header: what the site announces.
-        state: the job's.
-        largest: bytes that an update of this model has at most.
+        largest: the largest possible size of an update of this model, in bytes.
 
     Raises:
         RefusedError: with the reason of the first check that fails.
@@ -162,7 +161,7 @@ def _summaries_message(stored: bytes) -> pb.Summaries | None:
 
 
 def read_release(header: pb.UpdateHeader) -> events.Release | None:
-    """Read what the gateway reports; None without a gateway."""
+    """Return the gateway's report of how it filtered the update; None if the header has none."""
     return events.Release.model_validate(header.release, from_attributes=True) if header.HasField("release") else None
 
 
@@ -187,7 +186,10 @@ def release_message(release: events.Release | None) -> pb.Release | None:
 
 
 def _contributed_round(state: JobState, site: str) -> int | None:
-    """Return the round whose local layers the site must have. By itself, it cannot tell a loss from a late start."""
+    """Return the last aggregated round with an update of the site, or 0; None if the model has no local layers.
+
+    The site needs this to distinguish lost local layers from a late start.
+    """
     if not state.plan.model.local:
         return None
     part = state.sites[site].part
@@ -236,7 +238,7 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
 
 
 def masking_step(state: JobState, site: str, exponents: Sequence[int]) -> pb.HubMessage | None:
-    """Return the step of secure aggregation that the site's gateway should answer; None where it has, or need not."""
+    """Return the step of secure aggregation that the site's gateway must answer; None if no answer is due."""
     masking = state.masking
     if masking is None or state.can_aggregate or state.is_over:
         return None

@@ -29,7 +29,7 @@ from fedward_server.state import JobState, Phase
 
 PREFIX = "fedward_aggregator_"
 SECONDS = (1, 3, 10, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14_400, 28_800)
-"""A stage of a small job takes seconds, a round of a large one hours."""
+"""The buckets of duration histograms: a stage of a small job takes seconds, a round of a large one hours."""
 SITE_STATES = ("Absent", "Attending", "Training", "Submitted", "Lost", "Failed")
 SITE_STAGES = ("fetch", "evaluate", "train", "filter", "submit")
 
@@ -93,7 +93,7 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     "site_gpu_utilisation_ratio": ("How busy the site's GPU is, 0 to 1; absent unless the hospital exports it", _SITE),
     "site_progress_ratio": ("How far the site is in the stage that it is in, 0 to 1", _SITE),
 }
-"""Description and labels by name."""
+"""The description and label names of each gauge, by its name."""
 _SITE_COUNTERS = {
     "received_bytes": "Bytes of updates received since this process started",
     "sent_bytes": "Bytes of models sent since this process started",
@@ -113,7 +113,7 @@ class WatchedJob(Protocol):
 
 
 def _host_samples(volume: Path, spool_nbytes: Callable[[], int], expires: Callable[[], datetime]) -> Iterator[Sample]:
-    """Read disk and certificate; what cannot be read is left out."""
+    """Yield the samples for disk usage and certificate expiry, leaving out those that cannot be read."""
     with contextlib.suppress(OSError):
         yield "spool_bytes", (), spool_nbytes()
     with contextlib.suppress(OSError):
@@ -274,7 +274,7 @@ class Metrics(Collector):
         self._sources.append(partial(_job_samples, job))
 
     def watch_host(self, volume: Path, spool_nbytes: Callable[[], int], expires: Callable[[], datetime]) -> None:
-        """Read disk and certificate at each scrape."""
+        """Report disk usage and the certificate's expiry at each scrape."""
         self._sources.append(partial(_host_samples, volume, spool_nbytes, expires))
 
     def describe(self) -> Iterator[GaugeMetricFamily | CounterMetricFamily]:
@@ -291,7 +291,7 @@ class Metrics(Collector):
         yield from families.values()
 
     def take(self, before: JobState, event: events.AnyEvent) -> None:
-        """Count an event, those of the journal included; `before` is the state in which it happened."""
+        """Update counters and histograms for a new or replayed event; `before` is the state in which it happened."""
         if isinstance(event, events.UpdateArrived):
             self._updates.labels(event.site).inc()
         if not isinstance(event, events.ModelMade) or before.closed is None:
@@ -306,7 +306,7 @@ class Metrics(Collector):
         self._rounds.observe(event.at - before.opened_at)
 
     def refused(self, site: str, reason: Reason) -> None:
-        """Count a refusal; a site that is not the job's is counted without its name."""
+        """Count a refusal; a site that is not in the plan is counted with an empty name."""
         self._refusals.labels(site if site in self._plan.sites else "", reason.value).inc()
         if reason is Reason.STORAGE_FULL:
             self.storage_full.set(1)

@@ -18,7 +18,7 @@ from fedward_server.patches import Patches
 
 
 class Models:
-    """Files under `root`, named by round, with the server optimiser's moments beside the model."""
+    """The global models under `root`, named by round, each with the server optimiser's moments beside it."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -53,7 +53,7 @@ class Models:
         return Model(round=0, digest=digest.digest, nbytes=digest.nbytes)
 
     def keep(self, kept: Collection[Model], latest: int) -> None:
-        """Delete all models but those of `kept`, and all moments but those after round `latest` and before."""
+        """Delete all models but `kept`, and all optimiser moments but those of round `latest` and the one before."""
         names = {self.path(model.round).name for model in kept}
         moments = (f"{latest:05d}.moment", f"{latest - 1:05d}.moment")
         for path in self._root.iterdir():
@@ -87,7 +87,7 @@ def copy_weights(plan: Plan, source: Path, out: Path) -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Copy the weights and return the exit code."""
+    """Copy the job's initial weights and return the exit code."""
     parser = argparse.ArgumentParser(prog="fedward_server.models", description=__doc__)
     for name in ("plan", "source", "out"):
         parser.add_argument(f"--{name}", type=Path, required=True)

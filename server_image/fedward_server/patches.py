@@ -31,7 +31,7 @@ class _Patch:
 
 
 class Patches:
-    """Files under `root`, named ROUND.BASE.RESULT.DIGEST.
+    """The patches between successive models, in files under `root` named ROUND.BASE.RESULT.DIGEST.
 
     They are not in the journal: if one is lost or damaged, sites fetch the whole model.
     """
@@ -51,12 +51,12 @@ class Patches:
         """Write the patch of a round, and return the digest of the round's model.
 
         Args:
-            round_number: of the new model.
+            round_number: the round of the new model.
             before: the previous model.
-            base: its digest.
+            base: the digest of `before`.
             after: the aggregated model. Where the encoding rounds, it is replaced by the result of the patch.
-            made: its digest.
-            encoding: the job's.
+            made: the digest of `after`.
+            encoding: the job's transport encoding.
 
         Raises:
             RefusedError: STORAGE_FULL or NOT_FINITE, only where the encoding rounds.
@@ -102,7 +102,7 @@ class Patches:
             path.unlink(missing_ok=True)
 
     def _leading_to(self, model: pb.ModelRef) -> dict[int, _Patch]:
-        """Return the patches of the last rounds, as long as all together are smaller than the model."""
+        """Return the chain of patches that ends at `model`, by round, cut so that it is smaller than the model."""
         chain = {}
         digest = model.digest
         room = model.nbytes

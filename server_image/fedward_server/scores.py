@@ -17,7 +17,7 @@ Evaluated = events.Report | events.SiteEvaluated
 
 
 def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, float]:
-    """Return each metric's mean over all cases, and the AUC of the pooled histograms; or the same of noisy sums.
+    """Return each metric's mean over all cases and the pooled AUC, computed from noisy sums if the sites sent any.
 
     A mean of several sites' AUCs is repeated under `name_of_mean`, by which views tell it from a pooled one.
     """

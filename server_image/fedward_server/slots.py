@@ -9,12 +9,12 @@ from contextlib import asynccontextmanager, contextmanager
 
 _JUDGED_AFTER_S = 0.5
 _SLOW_CHUNK_S = 0.07
-"""The time of a chunk at 120 Mbit/s."""
+"""The seconds that one chunk takes at 120 Mbit/s; slower links count as slow."""
 _WAITING_SHARE = 0.9
 
 
 class Slots:
-    """Places for the transfers of one direction.
+    """Limits the number of concurrent transfers in one direction.
 
     A link that is faster than the aggregator fills gRPC's buffers, so few such transfers may run. One that waits for
     its link holds a chunk or two. It moves to one of the `slow` places, and the next transfer starts.
@@ -27,7 +27,7 @@ class Slots:
 
     @asynccontextmanager
     async def take(self) -> AsyncIterator[Slot]:
-        """Wait for a place, and keep it until the block ends."""
+        """Wait for a free transfer slot, and hold it until the `with` block ends."""
         await self.fast.acquire()
         slot = Slot(self)
         try:
@@ -40,7 +40,7 @@ class Slots:
 
 
 class Slot:
-    """One transfer's place."""
+    """The slot that one running transfer holds."""
 
     def __init__(self, slots: Slots) -> None:
         self.is_slow = False
@@ -51,7 +51,7 @@ class Slot:
 
     @contextmanager
     def waiting_for_link(self) -> Iterator[None]:
-        """Time the sending or receiving of one chunk."""
+        """Time the sending or receiving of one chunk, and move the transfer to a slow slot if its link is slow."""
         began = self._slots.clock()
         yield
         now = self._slots.clock()

@@ -48,17 +48,17 @@ class Site:
     failure: events.SiteFailed | None = None
     is_dismissed: bool = False
     metrics: Mapping[str, events.Mean] = field(default_factory=dict)
-    """The metrics of the last model that it evaluated, since that evaluation was complete."""
+    """The metrics of the last model that the site evaluated. They are set once that round is complete."""
     part: Part | None = None
-    """In the last aggregated round that included it."""
+    """The site's part in the last aggregated round that included it."""
     receipt: tuple[int, int, bytes] | None = None
-    """(attempt, round, digest) of its last update, so that a lost receipt can be given again."""
+    """(attempt, round, digest) of the site's last update, so that a lost receipt can be given again."""
     evaluated_round: int = 0
-    """Round of the model that `metrics` are of."""
+    """The round of the model on which `metrics` were measured."""
 
     @property
     def reason_gone(self) -> Reason | None:
-        """Why it no longer takes part; None while it does."""
+        """Why the site no longer takes part; None while it does."""
         if self.is_dismissed:
             return Reason.SITE_REVOKED
         return self.failure.reason if self.failure is not None else None
@@ -72,14 +72,14 @@ class Masking:
     """When the open step began."""
     step: int = Step.ADVERTISE_KEYS
     posts: Mapping[int, Mapping[str, events.MaskingPosted]] = field(default_factory=dict)
-    """By step and site."""
+    """The sites' answers, by step and then by site."""
 
     def received(self, step: int) -> dict[str, bytes]:
         """Return what sites posted in a step."""
         return {site: post.data for site, post in self.posts.get(step, {}).items()}
 
     def add(self, post: events.MaskingPosted) -> Masking:
-        """Return this with one more post."""
+        """Return a copy of this state with `post` added."""
         return replace(self, posts={**self.posts, post.step: {**self.posts.get(post.step, {}), post.site: post}})
 
 
@@ -100,7 +100,7 @@ class JobState:
     closed: events.RoundClosed | None = None
     """The round that is being aggregated."""
     masking: Masking | None = None
-    """The masking of the same round; None without secure aggregation."""
+    """The secure aggregation of the open or closing round; None if the job uses none."""
     latest: events.Model | None = None
     previous: events.Model | None = None
     best: events.Model | None = None
@@ -108,7 +108,7 @@ class JobState:
     best_thresholds: Mapping[str, float] = field(default_factory=dict)
     """The threshold of each class of `data.targets`."""
     evaluations_without_gain: int = 0
-    """In a row."""
+    """The number of consecutive evaluations that did not improve the best score."""
     last_round: int = 0
     """The plan's last round, or the one in which its patience ran out."""
     scores: Mapping[str, float] = field(default_factory=dict)
@@ -126,7 +126,7 @@ class JobState:
     best_parts: Mapping[str, int] | None = None
     """Each site's last aggregated round up to the best model; None while no score has selected one."""
     evaluated_round: int | None = None
-    """The round of the model that `scores` are of."""
+    """The round of the model on which `scores` were measured."""
     label_evidence: Mapping[str, Evidence] = field(default_factory=dict)
     """Each site's latest check of its labels."""
     label_verdicts: Mapping[str, Verdict] = field(default_factory=dict)
@@ -143,12 +143,12 @@ class JobState:
 
     @property
     def expected_sites(self) -> tuple[str, ...]:
-        """The other sites that train, in the plan's order."""
+        """The training sites that are not dismissed, in the plan's order."""
         return tuple(name for name in self.plan.training_sites if not self.sites[name].is_dismissed)
 
     @property
     def round_sites(self) -> tuple[str, ...]:
-        """The sites that the open round expects something of: with secure aggregation those that did the last step."""
+        """The sites in the open round; with secure aggregation, only those that answered the previous step."""
         masking = self.masking
         if masking is None or masking.step == Step.ADVERTISE_KEYS:
             return self.expected_sites
@@ -183,7 +183,7 @@ class JobState:
 
     @property
     def can_aggregate(self) -> bool:
-        """Whether the round is closed and, with secure aggregation, a quorum has posted what unmasks the sum."""
+        """Whether the round is closed and, with secure aggregation, a quorum has sent the shares for unmasking."""
         is_masked = self.masking is not None and len(self.masking.posts.get(Step.UNMASK, ())) < self.plan.rounds.quorum
         return self.closed is not None and not is_masked
 
@@ -210,7 +210,7 @@ class JobState:
 
     @property
     def kept_models(self) -> tuple[events.Model, ...]:
-        """The models that must not be deleted: the latest, the one before, the best, and one to train alone from."""
+        """The models to keep: the latest two, the best and, with `evaluation.trainAlone`, the initial one."""
         models = (self.latest, self.previous, self.best, self.initial if self.plan.evaluation.train_alone else None)
         return tuple({model.round: model for model in models if model is not None}.values())
 
@@ -296,7 +296,7 @@ def _with_names(state: JobState, metrics: Mapping[str, events.Mean]) -> JobState
 
 
 def _dismiss(state: JobState, name: str) -> JobState:
-    """Drop what the site has delivered, unless its round is already being aggregated."""
+    """Mark a site as dismissed and drop its results, except an update that is already being aggregated."""
     state = _with_site(state, name, Site(cases=state.sites[name].cases, is_dismissed=True))
     evaluations = {site: done for site, done in state.evaluations.items() if site != name}
     if state.closed is not None:

@@ -27,7 +27,7 @@ PROGRESS_S = 0.5
 """How often observers see a site's progress within a stage."""
 _FEW_SITES = 8
 _PAUSE_FOR_EACH_SITE_S = 0.004
-"""A status lists all sites. With more than a few, one for each event would take most of a round."""
+"""The pause between statuses, per site. With many sites, a status for each event would take most of a round."""
 
 
 class Supervision:
@@ -73,7 +73,7 @@ class Supervision:
             job.changes.notify()
 
     async def dismiss(self, request: pb.DismissRequest, context: Context) -> pb.DismissReply:
-        """Dismiss all of the sites, or none where one of them is not the job's."""
+        """Dismiss the requested sites; refuse the whole request if one of them is not in the plan."""
         job = self._job
         async with refusing(job, "Dismiss", "", context):
             check_caller(peer_identity(context), hub_identity(job))

@@ -47,7 +47,7 @@ SLOW_TRANSFERS = 24
 CHUNK_WAIT_S = 60.0
 """An upload that sends no chunk for so long makes room for another."""
 RESUME_BYTES_PER_S = 10_000_000
-"""After a restart, a gateway first receives the earlier part of an upload again, at least this fast."""
+"""The lowest rate assumed for a restarted gateway to reread the part of an upload that it has already sent."""
 
 
 class Transfers:
@@ -111,7 +111,7 @@ class Transfers:
         return path, nbytes
 
     async def _transfer(self, call: str, answers: AsyncGenerator[Any], context: Context) -> None:
-        """Send the answers until there are no more, or the site is dismissed, however long it does not read."""
+        """Stream `answers` to the caller. Abort if the site is dismissed, even while it is not reading."""
         job, site = self._job, peer_name(context)
         async with refusing(job, call, site, context):
             check_not_dismissed(site, job.state)
@@ -226,7 +226,7 @@ async def _read_parts(context: Context) -> AsyncGenerator[pb.UpdatePart]:
 
 
 def _verify(upload: Upload, model: Layout, plan: Plan) -> None:
-    """Make the update durable and check its contents; one that is refused for them is deleted."""
+    """Make the update durable and check its contents; delete it if they are invalid."""
     upload.finish()
     try:
         update = open_update(upload.path, model, plan.transport.encoding)

@@ -23,11 +23,10 @@ class UnmaskedMean:
     """The weighted mean of masked updates, computed block by block.
 
     Args:
-        plan: the job's.
         masking: what the sites posted in the round.
         arrived: the masked updates, with their files.
         model: the round's global model.
-        digest: of that model.
+        digest: the SHA-256 of `model`.
 
     Raises:
         RefusedError: SECURE_AGGREGATION_FAILED, a site has posted wrong shares or another model's masks.
@@ -66,7 +65,10 @@ class UnmaskedMean:
 
 
 def _masks_of_sum(plan: Plan, masking: Masking, arrived: set[str], context: bytes, shared: bytes) -> list[secagg.Mask]:
-    """Restore what is needed to remove the masks: the seed of each site with an update, the mask key of the others."""
+    """Return the masks that cancel those left in the sum of the updates.
+
+    They are derived from the revealed shares: the seed of each site with an update, and the mask key of the others.
+    """
     keys = {
         site: pb.MaskingKeys.FromString(post).mask_key for site, post in masking.received(Step.ADVERTISE_KEYS).items()
     }

@@ -15,7 +15,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 class Disk:
-    """File operations; tests use a disk that is full."""
+    """The file operations of uploads, which tests replace to simulate a full disk."""
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
         """Write all of `data` at `offset`."""
@@ -54,11 +54,11 @@ class Uploads:
         Another update of the same site and round is deleted, unless it is complete: it may be acknowledged already.
 
         Args:
-            attempt: of the job.
-            round_number: from 1.
+            attempt: the job's attempt.
+            round_number: the round, counted from 1.
             site: the sender.
             digest: SHA-256 of the whole file.
-            nbytes: its length.
+            nbytes: the length of the whole file.
             reserve: bytes that must stay free for the models that are made from the updates.
 
         Raises:
@@ -128,11 +128,11 @@ class Upload:
 
     @property
     def is_closed(self) -> bool:
-        """Whether it can neither be continued nor is complete."""
+        """Whether the upload was closed before it was complete."""
         return self._fd < 0 and not self._is_finished
 
     def resume(self) -> Upload:
-        """Return the upload for another stream; this one can write no more. A finished one is shared."""
+        """Hand the upload over to another stream, and return its new handle; a finished upload returns itself."""
         with self._lock:
             if self._is_finished:
                 return self
@@ -194,7 +194,7 @@ class Upload:
             self._delete()
 
     def delete_incomplete(self) -> None:
-        """Delete the update for another one.
+        """Delete this incomplete update, so that another can replace it.
 
         Raises:
             RefusedError: ALREADY_SUBMITTED, it is complete.
@@ -205,7 +205,7 @@ class Upload:
             self._delete()
 
     def close(self) -> None:
-        """Close the file, which stays."""
+        """Close the file without deleting it."""
         with self._lock:
             self._close()
 
