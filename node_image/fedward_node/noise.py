@@ -24,7 +24,7 @@ class Random:
         return np.frombuffer(self._stream.update(bytes(8 * count)), "<u8")
 
     def uniform(self, count: int) -> Reals:
-        """Draw from (0, 1], with 52 random bits each."""
+        """Draw uniform numbers from (0, 1], with 52 random bits each."""
         return _to_unit(self._words(count))
 
     def exponential(self, count: int) -> Reals:
@@ -45,6 +45,9 @@ class Random:
 
 
 def _to_unit(words: NDArray[np.uint64]) -> Reals:
-    """Make the 52 high bits the fraction of a double in [1, 2), which is several times faster than a division."""
+    """Convert random words to uniform numbers in (0, 1].
+
+    The 52 high bits become the fraction of a double in [1, 2), which is several times faster than a division.
+    """
     bits = (words >> np.uint64(12)) | np.uint64(0x3FF0_0000_0000_0000)
     return 2.0 - bits.view(np.float64)

@@ -33,7 +33,7 @@ async def send_update(
     """Send an update from the offset that the receiver names; return its receipt or refusal.
 
     Args:
-        call: to the receiver, nothing sent yet.
+        call: a `SubmitUpdate` call on which nothing has been sent yet.
         header: describes the update.
         chunks: returns the update from an offset on as serialised `Chunk` messages; its errors are raised here
             unless the receiver has answered before.

@@ -78,9 +78,9 @@ class Verdict:
 
     Attributes:
         records: number of records that are intact, counted from the first.
-        first: time of the first one.
-        last: time of the last one.
-        head: SHA-256 of the last one, to be noted outside the site.
+        first: the time of the first intact record.
+        last: the time of the last intact record.
+        head: the SHA-256 of the last intact record, to be noted outside the site.
         broken: "file:line: problem" of the first place where the log is not intact.
     """
 
@@ -99,7 +99,7 @@ class Verdict:
         """Check that a line is the chain's next record, and count it.
 
         Raises:
-            ValueError: it is not.
+            ValueError: the line is damaged, or is not the next record.
         """
         record = read_record(line)
         if record["number"] != self.records:
@@ -115,7 +115,7 @@ class Verdict:
 
 
 def _lines(folder: Path) -> Iterator[tuple[Path, int, bytes]]:
-    """Return each line with its file and number; of a line that is too long, the beginning."""
+    """Yield (file, line number, line) for the whole log. A line longer than `MAX_LINE` comes in pieces."""
     paths = sorted(folder.glob("*.jsonl"))
     for path in paths:
         if not _FILE_NAME.fullmatch(path.name):
@@ -170,8 +170,8 @@ class AuditLog:
     """A log that one process at a time writes, from any of its threads. Use it as a context manager.
 
     Args:
-        folder: of the log.
-        origin: who writes; recorded at each start.
+        folder: the folder of the log's files.
+        origin: facts that identify the writer; recorded at each start.
         now: the clock.
 
     Raises:
@@ -215,7 +215,7 @@ class AuditLog:
         self.close()
 
     def close(self) -> None:
-        """Release the log."""
+        """Release the lock, so that another process can open the log."""
         if self._lock_file >= 0:
             os.close(self._lock_file)
             self._lock_file = -1
@@ -229,7 +229,7 @@ class AuditLog:
         """Write a record; it is on disk when this returns.
 
         Raises:
-            RefusedError: AUDIT_FAILED; what it describes must not happen.
+            RefusedError: AUDIT_FAILED; the caller must not carry out the action.
         """
         with self._mutex, _refusing_errors():
             if self._lock_file < 0:
@@ -262,7 +262,10 @@ class AuditLog:
         self._size += len(line)
 
     def _recover(self) -> dict[str, JsonValue]:
-        """Read the log to its end. Remove an incomplete last line: it was never acknowledged, so nothing left."""
+        """Verify the log and find its end; return facts about an incomplete last line, which the next write removes.
+
+        Such a line was never acknowledged, so nothing that it describes has left the site.
+        """
         last = max(self._folder.glob("*.jsonl"), default=None)
         for path, number, line in _lines(self._folder):
             if path != self._path:

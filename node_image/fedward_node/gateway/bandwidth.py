@@ -13,14 +13,14 @@ from fedward_protocol.rpc import Options
 
 _BYTES_PER_MEGABIT = 125_000
 _CATCH_UP_S = 0.05
-"""Timers are late. Making up for this much keeps a transfer at the limit instead of below it."""
+"""How much delay of late timers is made up for, so that a transfer runs at the limit instead of below it."""
 _WINDOW_S = 0.5
 """How far the hub may send ahead of a limited download: longer than a round trip."""
 _LARGEST_WINDOW = 16 << 20
 
 
 class Limiter:
-    """Spaces the chunks of all jobs in one direction, in the order in which they come."""
+    """Limits the bandwidth of all jobs in one direction by delaying chunks, first come, first served."""
 
     def __init__(self, direction: Literal["upload", "download"]) -> None:
         self._is_upload = direction == "upload"
@@ -28,7 +28,7 @@ class Limiter:
         self._free_at = -math.inf
 
     async def pace(self, token: JobToken, nbytes: int) -> None:
-        """Wait until the earlier chunks have had their time at the token's bandwidth."""
+        """Wait until a chunk of `nbytes` can be transferred without exceeding the token's bandwidth."""
         if token.bandwidth is None:
             return
         mbps = token.bandwidth.upload_mbps if self._is_upload else token.bandwidth.download_mbps

@@ -31,7 +31,7 @@ class CohortStore:
         self._folder = state / "cohorts"
 
     def records(self) -> list[CohortRecord]:
-        """Return all jobs, the oldest first."""
+        """Return the cohort records of all jobs, the oldest first."""
         found = [CohortRecord.model_validate_json(path.read_bytes()) for path in self._folder.glob("*.job.json")]
         return sorted(found, key=lambda record: record.fixed_at)
 
@@ -69,7 +69,10 @@ class CohortStore:
         return datetime.fromtimestamp(self._path(job, "job").stat().st_mtime, UTC)
 
     def patients_with(self, pseudonyms: Collection[str]) -> dict[str, set[str]]:
-        """Return, by job uid, the patients that pseudonyms mean. The jobs of one data set are read together."""
+        """Return, by job uid, the patients whom these patient or case pseudonyms identify.
+
+        The jobs of one data set are searched together.
+        """
         records = self.records()
         found: dict[str, set[str]] = {}
         for dataset in {record.dataset for record in records}:
@@ -155,7 +158,7 @@ class Cohorts:
         self._announced[token.job.uid] = validation_cases
 
     def cap_counts(self, received: Report, token: JobToken) -> None:
-        """Let no mean of a validation count more cases than the site has. The means keep their values.
+        """Cap the count of each validation mean at the site's number of cases, in place. The means keep their values.
 
         A count of labels or voxels would otherwise pass `minCases`. A program may cut a case of the cohort into
         slices, so the number that it has announced is accepted too. Scores of single cases count their own patients.
@@ -169,7 +172,7 @@ class Cohorts:
                 mean.count = most
 
     def hide_departures(self, received: Report, leaving: Report, token: JobToken, part: Part) -> None:
-        """Withhold the exact scores in `leaving` if the job has released those of other patients of this part."""
+        """Withhold the exact scores in `leaving` if the split's patients have changed since its first scores left."""
         self._departures.hide(received, leaving, token, part, self._size(token, part))
 
     def note_use(self, token: JobToken) -> None:
@@ -217,7 +220,10 @@ class Cohorts:
 
 
 def _patients_meant(pseudonyms: Collection[str], owners: Collection[tuple[str, str]]) -> set[str]:
-    """Return whom pseudonyms mean among pairs of a case and its patient. Case 17 need not be one of patient 17."""
+    """Return the patients whom the pseudonyms identify; `owners` are (case, patient) pairs.
+
+    A patient's name takes precedence over a case's, because case 17 need not belong to patient 17.
+    """
     with_own_names = {patient for case, patient in owners if case != patient}
     meant = with_own_names.intersection(pseudonyms) or {patient for case, patient in owners if case in pseudonyms}
     # A job that did not know the patients has taken each of their cases for one.

@@ -10,7 +10,7 @@ from typing import Any
 from fedward_node.gateway.ledger import Ledger
 
 _SCORES = -1
-"""A job's noisy scores count as one more round."""
+"""The placeholder round number under which a job's noisy scores are counted."""
 
 _log = logging.getLogger(__name__)
 

@@ -47,7 +47,7 @@ _log = logging.getLogger(__name__)
 
 
 class Deliveries:
-    """Fills the site's store, and records each change in the audit log before it is made."""
+    """Stores delivered models at the site, and records each change in the audit log before it is made."""
 
     def __init__(self, store: ModelStore, aggregators: Aggregators, audit: JobAudit, metrics: Metrics) -> None:
         self._store = store
@@ -91,7 +91,7 @@ class Deliveries:
         return list(_own_files(token, receipt))
 
     async def _open(self, token: JobToken, plan: Plan, finish: pb.Finish) -> Receipt:
-        """Return the job's receipt, which is created at the first announcement."""
+        """Return the job's receipt, and create it when the hub first announces the delivered model."""
         model = finish.model
         announced = _kept_file(model)
         receipt = self._store.find(token.plan_digest)
@@ -143,7 +143,7 @@ class Deliveries:
         await self._audit.write("model_missed", token, digest=model.sha256, reason=refused.reason)
 
     async def _fetch(self, token: JobToken, model: KeptFile, draft: Path) -> None:
-        """Complete the draft; resume for as long as that brings more of it."""
+        """Download the model to `draft`, and resume broken transfers until `PATIENCE_S` pass without progress."""
         failures = 0
         gives_up_at = 0.0
         while (offset := _nbytes(draft)) < model.nbytes:
@@ -230,7 +230,7 @@ class Deliveries:
 
 
 def _thresholds(plan: Plan, finish: pb.Finish) -> dict[str, float]:
-    """Return those of the hub's thresholds that are probabilities of the plan's classes."""
+    """Return the hub's decision thresholds for the plan's classes, without those outside 0 to 1."""
     keys = [each.key for each in scored_classes(plan.data.targets or ())]
     return {key: finish.thresholds[key] for key in keys if 0 <= finish.thresholds.get(key, -1) <= 1}
 

@@ -23,11 +23,11 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class PartSize:
-    """What a cohort records about the size of one part.
+    """The size of one part (training, validation or test) of a cohort.
 
     Attributes:
-        patients: who have not left.
-        has_departures: whether any has left.
+        patients: the number of the part's patients who have not left.
+        has_departures: whether a patient of this part has left.
         missing: cases of all parts that are deleted, unusable or held back.
         is_cohort_whole: whether no patient of any part has left or is missing.
         cases: the cases of the patients who have not left.
@@ -53,7 +53,7 @@ class Departures:
         self._folder = state / "scored"
 
     def hide(self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize) -> None:
-        """Replace the scores in `leaving` by the mark `WITHHELD` unless they are of the same patients as the first.
+        """Replace the scores in `leaving` by `WITHHELD` if the split's patients changed after its first scores left.
 
         It decides by the trainer's message, because whether `minCases` has left any score can depend on a class.
         """

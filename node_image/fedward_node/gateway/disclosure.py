@@ -33,7 +33,7 @@ class Rule(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Audited:
-    """The value is in the audit log before it leaves, in these facts of a record."""
+    """The rule for a field that is written to the audit log before it leaves, as `facts` of an `event` record."""
 
     event: str
     facts: tuple[str, ...]
@@ -112,7 +112,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Release.nbytes_in": _audited("update", "nbytes_in"),
     "Release.filter_seconds": Rule.CHOSEN,
 }
-"""By message and field of `federation.proto`. A test fails for a field that a site can send and that is not here."""
+"""The rule for each "Message.field" of `federation.proto` that a site can send. A test fails if one is missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,14 +121,14 @@ class Allowance:
 
     Attributes:
         has_updates: the site trains, and validates.
-        filters: the job's, then the hospital's.
+        filters: the job's privacy filters, followed by the hospital's.
         is_masked: the hub can read only the sum of the sites' updates.
         has_test: the site tests the delivered model.
-        most_metrics: of one evaluation.
+        most_metrics: the most metrics that leave in one evaluation.
         has_moments: sums over patients leave with the metrics.
-        has_gains: likewise for the difference to a model that the site trained alone.
+        has_gains: sums of the score differences to a model that the site trained alone leave with the test.
         most_classes: a classifier with more classes releases no histograms.
-        exports: of the trainer's throughput.
+        exports: the measures of the trainer's throughput that may leave.
         noise: the guarantee of the scores, which then leave only as noisy sums; None if they are exact.
         has_scores: false if the policy requires noise that the job lacks.
         subgroups: the columns of the job that the policy lists, with the job's values.

@@ -58,7 +58,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
 
 
 def progress(message: pb.Progress, exports: Collection[Export], min_cases: int) -> pb.Progress:
-    """Rebuild a progress report. The last step's loss stays, and the throughput unless it is exported."""
+    """Rebuild a progress report without the loss, and with only the throughput measures in `exports`."""
     if message.stage not in _STAGES or not 0 <= message.fraction <= 1:
         raise RefusedError(Reason.MALFORMED, "a progress report with an unknown stage or an invalid fraction")
     # One third would reveal that there are three held-out cases.

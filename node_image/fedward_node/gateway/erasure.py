@@ -31,7 +31,7 @@ class StoredJob:
     receipts: list[Receipt] = field(default_factory=list)
 
     def erase(self, copies: Sequence[Copy], cause: Cause, append: Append, **facts: JsonValue) -> None:
-        """Record the erasure of some copies, without saying whose they are, and then carry it out."""
+        """Erase `copies`, after writing an audit record that names no patient."""
         about = {"job": f"{self.job.namespace}/{self.job.name}", "job_uid": self.job.uid, "dataset": self.dataset}
         append("erased", {**about, "cause": cause, "files": len(copies), **facts})
         for copy in copies:
@@ -39,7 +39,7 @@ class StoredJob:
 
 
 class Holdings:
-    """What a gateway's state holds of single patients."""
+    """Finds the data about individual patients in a gateway's state folder."""
 
     def __init__(self, state: Path) -> None:
         self._root_of_models = state / "models"
@@ -53,7 +53,7 @@ class Holdings:
         return list(jobs.values())
 
     def of_patients(self, stored: StoredJob, selection: Selection) -> Iterator[Copy]:
-        """Yield a job's copies of the selected patients."""
+        """Yield a job's stored copies of the selected patients' data."""
         yield from self._fingerprints(stored, selection.patients)
         for receipt in stored.receipts:
             table = self._models.path_of(receipt, CASES)
@@ -63,7 +63,7 @@ class Holdings:
                 yield from self._of_label_check(receipt)
 
     def older_than(self, stored: StoredJob, limit: datetime) -> Iterator[Copy]:
-        """Yield a job's copies of all patients, as far as the job has not used them since `limit`."""
+        """Yield a job's stored copies of patient data that it has not used since `limit`."""
         uid = stored.job.uid
         if self._cohorts.record(uid) and self._cohorts.last_use(uid) < limit:
             yield from self._fingerprints(stored, {member.patient for member in self._cohorts.cohort(uid).members})
@@ -96,13 +96,13 @@ class Retention:
         self._append = append
 
     def set_days(self, days: JsonValue) -> None:
-        """Record and store the period if it has changed; None keeps everything."""
+        """Audit and store the retention period if it has changed; None keeps everything."""
         if days != self._days():
             self._append("retention", {"days": days})
             write_file(self._path, json.dumps(days))
 
     def sweep(self, now: datetime) -> None:
-        """Erase what is older."""
+        """Erase the patient data that is older than the retention period."""
         if (days := self._days()) is None:
             return
         for stored in self._holdings.jobs():

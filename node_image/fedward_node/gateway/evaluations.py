@@ -1,4 +1,4 @@
-"""Decide what leaves of an evaluation beyond its means, and let a job test only one model."""
+"""Decide which summaries of an evaluation may leave the site, and let a job test only one model."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
 
     Args:
         received: the trainer's message.
-        leaving: the same as `egress` has rebuilt it.
-        token: has the hospital's limits.
+        leaving: the outgoing message that `egress` has rebuilt from `received`.
+        token: the job token, with the hospital's limits.
         plan: the job.
-        patients: on whom the model was evaluated, according to the job's cohort; 0 if that is not known.
+        patients: the number of evaluated patients according to the job's cohort; 0 if unknown.
 
     Raises:
         RefusedError: BAD_METRICS.
@@ -88,7 +88,10 @@ def _has_withheld_class(given: Mapping[str, Histogram], released: Mapping[str, H
 
 
 def _means_of_few_patients(names: Collection[str], moments: Mapping[str, Moments], min_cases: int) -> set[str]:
-    """Return the means over few patients. One without sums of its own is over no more patients than the others."""
+    """Return the names of the metrics that average fewer than `min_cases` patients.
+
+    A metric without moments is assumed to have the largest number of patients among the other metrics.
+    """
     everyone = max((each.patients for each in moments.values()), default=0)
     patients = {name: moments[name].patients if name in moments else everyone for name in names}
     return {name for name in names if is_small_group(patients[name], min_cases)}
@@ -97,7 +100,7 @@ def _means_of_few_patients(names: Collection[str], moments: Mapping[str, Moments
 def _counts_with_small_complement(
     means: Mapping[str, pb.MeanMetric], moments: Mapping[str, Moments], min_cases: int
 ) -> dict[str, int]:
-    """Return the means that leave out only a few patients, each with the number of all cases.
+    """Map each metric that omits only a few patients to the total number of cases, which replaces its count.
 
     A tumour's Dice over 9 of 10 patients may leave, but its count would reveal that one patient has no tumour.
     """
@@ -119,7 +122,7 @@ def _of_enough_patients(sums: Mapping[str, Moments], names: Collection[str], min
 
 
 def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.MeanMetric:
-    """Return a mean as it may leave beside its sums over patients."""
+    """Return the mean to release: averaged over patients instead of cases where the two could expose a patient."""
     if moments is not None and min_cases > 1 and moments.cases > moments.patients:
         # The sum over cases minus that over patients would describe the few patients with several cases.
         return pb.MeanMetric(sum=moments.mean * mean.count, count=mean.count)
@@ -127,7 +130,7 @@ def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.Me
 
 
 def _with_count(mean: pb.MeanMetric, moments: Moments | None, count: int) -> pb.MeanMetric:
-    """Return a mean with a padded count. Like the other scores in a report, it counts each patient once."""
+    """Return the mean with `count` as its count. It is averaged over patients if `moments` has any."""
     value = moments.mean if moments is not None and moments.patients else mean.sum / mean.count
     return pb.MeanMetric(sum=value * count, count=count)
 
@@ -141,7 +144,7 @@ def _replace_scores(leaving: Report, means: Mapping[str, pb.MeanMetric], summari
 
 
 def _by_target(given: Mapping[str, Histogram], plan: Plan) -> Iterable[dict[str, Histogram]]:
-    """Group the classes that may exclude each other. Those that the plan does not name form one group."""
+    """Group the classes' histograms by target. Classes that the plan does not name form one group."""
     targets = {each.key: each.target for each in scored_classes(plan.data.targets or ())}
     groups: dict[int | None, dict[str, Histogram]] = {}
     for name, histogram in given.items():
@@ -210,14 +213,14 @@ def _group_facts(group: Group) -> JsonValue:
 
 
 class Splits:
-    """Decides on which cases a site may report. It stores the one model that each plan has tested."""
+    """Decides whether a validation or a test may leave. It stores the one model that each plan has tested."""
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "tested"
         self._quota = Quota(state)
 
     def allow(self, evaluation: pb.Evaluation, token: JobToken, plan: Plan) -> bool:
-        """Return whether an evaluation may leave; a test only of the first model, at the first thresholds."""
+        """Return whether an evaluation may leave. A repeated test must have the first test's model and thresholds."""
         allowance = Allowance.of_token(token, plan)
         if not evaluation.test:
             return allowance.has_updates and self._quota.take_validation(token, plan, evaluation.model_digest)
@@ -229,7 +232,10 @@ class Splits:
         return record.read_text() == evaluation.model_digest.hex() and self._has_first_thresholds(evaluation, token)
 
     def _has_first_thresholds(self, test: pb.Evaluation, token: JobToken) -> bool:
-        """Counts at two thresholds would differ by the few patients between them."""
+        """Return whether a test uses the same thresholds as the plan's first test, and store those of new classes.
+
+        Counts at two thresholds would differ by the few patients between them.
+        """
         histograms = Summaries.read(test.summaries).histograms
         thresholds = {name: each.threshold for name, each in histograms.items() if each != _WITHHELD}
         record = self._folder / f"{token.plan_digest}.thresholds"

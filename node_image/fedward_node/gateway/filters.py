@@ -50,8 +50,8 @@ class Update:
     """All values of an update in one array, in a scratch file: memory does not grow with the model.
 
     Attributes:
-        values: float32.
-        tensors: where each tensor lies in it; frozen ones take no room.
+        values: the flat float32 array of all tensors.
+        tensors: each tensor's slice of `values`; empty for frozen tensors.
     """
 
     def __init__(self, source: BlockSource, model: Layout, folder: Path, frozen: Collection[str] = ()) -> None:
@@ -113,7 +113,7 @@ class Guarantee:
 
     @property
     def epsilon(self) -> float:
-        """The ε at that δ."""
+        """The ε of `cost` at `delta`."""
         return self.cost.epsilon(self.delta)
 
 
@@ -200,7 +200,7 @@ def _rate(distance: Reals) -> Reals:
 
 
 def _keep_largest(update: Update, scores: Values, share: float) -> int:
-    """Set all values but the share with the largest scores to zero; of equal scores the first count. Return how many.
+    """Zero all values except the `share` with the largest scores, and return how many are kept. Earlier ties win.
 
     Raises:
         ValueError: the share is not between 0 and 1.
@@ -241,9 +241,9 @@ class Release:
         digest: SHA-256 of its file, in hexadecimal.
         nbytes: length of its file.
         filters: names of the filters, in order.
-        cost: for the ledger; None if no filter gives a guarantee.
-        epsilon: of this update; 0 if there is no guarantee.
-        delta: at which that ε holds.
+        cost: the privacy cost to charge to the ledger; None if no filter gives a guarantee.
+        epsilon: the ε of this update; 0 if there is no guarantee.
+        delta: the δ at which `epsilon` holds.
         meaningful: whether there is a guarantee with an ε that protects anyone.
         seconds: how long filtering took.
         masked_samples: the masked number of training cases, with secure aggregation.
@@ -263,7 +263,7 @@ class Release:
 
 
 _OWN_REASONS = (Reason.FILTER_FAILED, Reason.STORAGE_FULL, Reason.ROUND_CLOSED)
-"""All other errors become FILTER_FAILED."""
+"""The reasons that `filter_update` passes on unchanged. All other errors become FILTER_FAILED."""
 
 
 def filter_update(
@@ -281,12 +281,12 @@ def filter_update(
     Args:
         raw: what the trainer sent.
         model: the layout of the model that it is an update of.
-        filters: the plan's, then the site's own.
-        encoding: of `out`.
+        filters: the plan's filters, followed by the site's own.
+        encoding: the encoding in which `out` is written.
         out: the file to write.
-        key: for noise; never used for another update or other filters.
+        key: the key from which noise is drawn; never used for another update or other filters.
         mask: masks the filtered update for secure aggregation.
-        settings: the plan's, which name the tensors that are not shared.
+        settings: the plan's model settings, which name the tensors that are not shared.
 
     Raises:
         RefusedError: FILTER_FAILED, whatever went wrong; STORAGE_FULL; ROUND_CLOSED, there are no masks any more.

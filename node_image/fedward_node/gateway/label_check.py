@@ -1,4 +1,4 @@
-"""Decide what leaves of a site's check of its labels."""
+"""Decide which results of a site's label check may leave."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ _DIGITS = 2
 
 
 def released_evidence(given: Evidence | None, allowance: Allowance, plan: Plan) -> Evidence | None:
-    """Return the code and the rounded means that describe enough patients. No number of patients leaves."""
+    """Return the part of a label check that may leave, or None.
+
+    It has the suspected cause and the rounded means that describe enough patients, but no numbers of patients.
+    """
     if given is None or not allowance.has_label_check:
         return None
 

@@ -43,7 +43,7 @@ CREATE TABLE IF NOT EXISTS reported (
 _ANSWERS_SCHEMA = """
 CREATE TABLE IF NOT EXISTS answers (dataset TEXT PRIMARY KEY, total REAL NOT NULL, squares REAL NOT NULL) STRICT
 """
-"""From version 1: the part of `pure` that is the ε of svt's single values, and the sum of their squares."""
+"""Costs migrated from ledger version 1: the part of `pure` that is the ε of svt's values, and their sum of squares."""
 _SCORES_SCHEMA = """
 CREATE TABLE IF NOT EXISTS scores (
     dataset TEXT NOT NULL,
@@ -57,13 +57,13 @@ CREATE TABLE IF NOT EXISTS scores (
     PRIMARY KEY (plan, is_test, model)
 ) STRICT
 """
-"""Noisy scores. `epsilon` and `delta` are those of all scores of the plan together."""
+"""The table of released noisy scores. `epsilon` and `delta` cover all scores of the plan together."""
 _LOCK_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
 class _Group:
-    """A data set, and those with the same patients. A release is recorded for its own, and counts for them all."""
+    """Data sets with the same patients. A release is recorded for `dataset`, and also counts for `others`."""
 
     dataset: str
     others: Sequence[str] = ()
@@ -126,10 +126,10 @@ class Ledger:
         A trainer that lost its state repeats a round with other noise. Such a second version is charged in addition.
 
         Args:
-            dataset: as for `charge`, whose costs are kept apart.
+            dataset: the data set's name in the site's policy. The costs of `charge` are counted separately.
             update: the job's uid, the round and the digest; the same update is charged once.
-            epsilon: of the job up to this round; 0 if the trainer reports none.
-            delta: likewise.
+            epsilon: the job's ε up to this round; 0 if the trainer reports none.
+            delta: the job's δ up to this round; 0 if the trainer reports none.
             budget: the data set's budget, if it has one.
 
         Returns:
@@ -154,14 +154,13 @@ class Ledger:
 
         Args:
             token: names job, data set and budgets.
-            round_number: of the update.
-            digest: of the trainer's update.
+            digest: the digest of the trainer's update.
             released: digest of the filtered update.
-            cost: of the filtered update.
+            cost: the privacy cost of the filtered update; None if no filter gives a guarantee.
             loss: the patients' (ε, δ) that the trainer reports.
 
         Returns:
-            The results of both.
+            The spent ε of whole updates, as from `charge`, and of patients, as from `charge_reported`.
         """
         update = (token.job.uid, round_number, digest)
         release = f"{token.job.uid}/{token.attempt}/{round_number}/{digest}/{released}"
@@ -172,7 +171,7 @@ class Ledger:
     def charge_scores(
         self, token: JobToken, noise: NoisyScores, model: str, drawn: bytes, *, is_test: bool
     ) -> bytes | None:
-        """Record noisy scores before they leave. The first ones of a job spend the ε of all.
+        """Record noisy scores before they leave. A job's first scores are charged the ε of all its evaluations.
 
         Args:
             token: names job, data set and budget.
@@ -203,7 +202,7 @@ class Ledger:
             return _spent(connection, _Group(dataset, same_patients), delta)
 
     def reported(self, dataset: str, same_patients: Sequence[str] = ()) -> float:
-        """Return the ε of a patient in all jobs, of noisy scores and as trainers reported it; 0 without either."""
+        """Return a patient's ε over all jobs, from noisy scores and trainers' reports; 0 if there are neither."""
         with self._transaction() as connection:
             return _reported(connection, _Group(dataset, same_patients))[0]
 
@@ -368,7 +367,7 @@ def _total(losses: Sequence[tuple[float, float]]) -> tuple[float, float]:
 
 @dataclass(slots=True)
 class _Series:
-    """Successive reports of one accountant, each of which includes those before."""
+    """Successive cumulative (ε, δ) reports of one training program's privacy accountant."""
 
     first: float
     epsilon: float = 0.0
@@ -379,7 +378,7 @@ class _Series:
         self.delta = max(self.delta, delta)
 
     def is_restarted_by(self, epsilon: float) -> bool:
-        """Return whether a report has fallen back towards the first: the program has lost its accountant's history.
+        """Return whether `epsilon` is nearer to the first ε than to the highest: the accountant lost its history.
 
         A slight fall is no restart. It occurs when noise is calibrated again for a data set that has grown.
         """

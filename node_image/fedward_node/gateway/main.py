@@ -129,8 +129,8 @@ def find_problem(certificate: Certificate, folders: Mapping[str, Path], now: dat
     """Return why no trainer can be served; None if the gateway is ready.
 
     Args:
-        certificate: the site's.
-        folders: those that must be writable before anything leaves, by name.
+        certificate: the site's certificate.
+        folders: the folders that must be writable before anything leaves, by name.
         now: the wall clock.
     """
     if problem := certificate.obstacle(now):

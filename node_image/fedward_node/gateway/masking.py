@@ -57,7 +57,7 @@ class _Round(BaseModel):
     posts: dict[int, bytes] = {}
 
     def received(self, step: int) -> Mapping[str, bytes]:
-        """Return the posts that came with a step."""
+        """Return the sites' posts that the hub sent with a step, by site."""
         return pb.MaskingStep.FromString(self.steps[step]).posts
 
 
@@ -94,7 +94,7 @@ class Masking:
         self._changed = asyncio.Condition()
 
     async def answer(self, token: JobToken, plan: Plan, step: pb.MaskingStep) -> pb.MaskingPost:
-        """Return what to post in a step.
+        """Return this site's answer to a step of secure aggregation.
 
         Raises:
             RefusedError: SECURE_AGGREGATION_FAILED, the hub asks for what could reveal the update of a single site.
@@ -220,7 +220,7 @@ def _naming(site: str) -> Iterator[None]:
 
 
 class _Site:
-    """A site in one round of one attempt."""
+    """Computes this site's answers and masks in one round of secure aggregation."""
 
     def __init__(
         self, name: str, plan: Plan, attempt: int, round_number: int, state: _Round, certificate: Certificate
@@ -339,7 +339,10 @@ class _Site:
         return AESGCM(secagg.agree(self._state.sharing_key, other.sharing_key, purpose))
 
     def _reveal(self, signatures: Mapping[str, bytes]) -> bytes:
-        """Return a share of the seed of each site with an update, and of the mask key of each other one: never both."""
+        """Verify the signatures, and return this site's secret shares for unmasking the sum.
+
+        A site with an update has a share of its seed revealed, and any other site a share of its mask key: never both.
+        """
         keys, updates = self._keys(), self._state.received(Step.CHECK_CONSISTENCY)
         for site, signature in signatures.items():
             key = Ed25519PublicKey.from_public_bytes(keys[site].signing_key)

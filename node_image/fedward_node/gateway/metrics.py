@@ -24,7 +24,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 JOB = ("job_namespace", "job_name")
 RECONNECT_S = 15.0
-"""A trainer whose stream broke is back after 5 s; for so long it counts as attending."""
+"""How long a trainer without a stream still counts as attending. It usually reconnects within 5 s."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,7 @@ class Metrics:
         return self._jobs[key]
 
     def sweep(self, jobs: Collection[JobIdentity]) -> None:
-        """Remove the metrics of all jobs but these, and of none whose trainer is connected."""
+        """Remove the metrics of each job that is not in `jobs` and has no connected trainer."""
         kept = {(job.namespace, job.name) for job in jobs}
         for key in [key for key, job in self._jobs.items() if key not in kept and not job.streams]:
             del self._jobs[key]
@@ -240,7 +240,7 @@ class JobMetrics:
 
     @contextmanager
     def attending(self) -> Iterator[None]:
-        """Count a stream of the trainer."""
+        """Count a trainer's stream as open during the `with` block."""
         self.streams += 1
         try:
             yield
@@ -250,12 +250,12 @@ class JobMetrics:
 
     @contextmanager
     def relayed(self) -> Iterator[None]:
-        """Count a stream to which the hub has answered."""
+        """Count a stream as connected to the hub during the `with` block."""
         with self._relayed.track_inprogress():
             yield
 
     def show_progress(self, progress: pb.Progress) -> None:
-        """Show a report that `egress` has accepted."""
+        """Update the trainer's metrics from a progress report that `egress` has accepted."""
         metrics, key = self._metrics, self._key
         if progress.round:  # 0 while the trainer waits
             metrics.round.labels(*key).set(progress.round)
@@ -299,7 +299,7 @@ class JobMetrics:
         self._metrics.stage_seconds.labels(*self._key, before).inc(seconds)
 
     def show_evaluation(self, metrics: Mapping[str, pb.MeanMetric]) -> None:
-        """Show the means of an evaluation that leaves, for the first 64 names that the job has used."""
+        """Export the means of an outgoing evaluation, for the first `most_metrics` names that the job has used."""
         if not metrics:
             return
         means = {name: mean.sum / mean.count for name, mean in metrics.items() if mean.count}

@@ -48,9 +48,9 @@ def adopt_release(description: Path, header: pb.UpdateHeader, filters: Sequence[
 
     Args:
         description: where the update's description belongs now.
-        header: of the trainer's update.
-        filters: of job and site.
-        encoding: of the filtered update.
+        header: the header of the trainer's update.
+        filters: the job's and the site's filters.
+        encoding: the encoding of the filtered update.
     """
     settings = [rule.model_dump(mode="json") for rule in filters]
     facts = [header.job.uid, header.job.attempt, header.round, header.digest.hex(), settings, encoding]

@@ -15,12 +15,12 @@ from fedward_protocol.kept_models import MODEL, PLAN, RECEIPT, KeptFile, Receipt
 from fedward_protocol.reasons import Reason, RefusedError
 
 RESERVE_NBYTES = 2 << 30
-"""Stays free for the ledger, and for an audit log on the same disk; a quarter of a volume below 8 GiB."""
+"""The bytes kept free for the ledger and the audit log. A volume below 8 GiB keeps a quarter free instead."""
 ABANDONED_AFTER = timedelta(hours=1)
 
 
 class ModelStore:
-    """A folder for each job. A file counts once the job's receipt lists it."""
+    """The delivered models, in a folder for each job. A file is valid once the job's receipt lists it."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -83,7 +83,7 @@ class ModelStore:
             path.unlink(missing_ok=True)
 
     def surplus(self, newest: Receipt, keep: int) -> list[Receipt]:
-        """Return the jobs beyond the policy's number.
+        """Return the receipts of the older jobs to remove so that `keep` remain, including `newest`.
 
         Jobs with and without weights are counted apart, so that a failed delivery never displaces a model.
         """

@@ -12,7 +12,7 @@ from fedward_protocol.kept_models import FILES, list_models
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Write to standard output, and return the exit code."""
+    """Write the list of models or one file to standard output, and return the exit code."""
     parser = argparse.ArgumentParser(prog="fedward_node.gateway.models", description=__doc__)
     parser.add_argument("store", type=Path, help="the folder of the models")
     parser.add_argument("--plan", type=bytes.fromhex, help="digest of a job's plan; if left out, list all jobs")

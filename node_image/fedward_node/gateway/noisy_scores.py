@@ -41,13 +41,13 @@ from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 _DIGITS = 3
-"""Rounding removes the low bits, from which floating-point noise could be told apart (Mironov, 2012)."""
+"""The decimals of noisy sums. Their low bits could reveal the value under floating-point noise (Mironov, 2012)."""
 
 _log = logging.getLogger(__name__)
 
 
 def take_cases(received: Report, allowance: Allowance) -> pb.SingleCases | None:
-    """Remove what may not leave exactly from a trainer's message, and return its cases if they may leave with noise.
+    """Remove exact scores from a trainer's message unless they may leave; return the cases to add noise to, if any.
 
     Call it before any check of the message: a refusal that depends on a score would reveal it.
     """
@@ -72,9 +72,9 @@ def noisy_summary(
     """Return the noisy sums of an evaluation. The plan alone decides which there are.
 
     Args:
-        cases: the trainer's.
+        cases: the trainer's scores of single cases.
         plan: the job.
-        deviation: of the noise on a sum that has the whole budget of this evaluation.
+        deviation: the standard deviation of the noise on a sum that has the whole budget of this evaluation.
         random: draws the noise.
         is_test: whether these are the test patients.
 
@@ -97,7 +97,7 @@ def noisy_summary(
 
 
 def _noisy_test(cases: pb.SingleCases, plan: Plan, allowance: Allowance, deviation: float, random: Random) -> Summaries:
-    """Divide the budget of a test between all patients and the subgroups that may leave."""
+    """Return a test's noisy sums, with the budget divided between all patients and the subgroups that may leave."""
     if not allowance.subgroups:
         return Summaries(noisy=noisy_summary(cases, plan, deviation, random, is_test=True))
     of_everyone = noisy_summary(cases, plan, deviation / math.sqrt(1 - SHARE_OF_SUBGROUPS), random, is_test=True)
@@ -108,7 +108,7 @@ def _noisy_test(cases: pb.SingleCases, plan: Plan, allowance: Allowance, deviati
 def _noisy_subgroups(
     cases: Cases, plan: Plan, allowance: Allowance, deviation: float, random: Random
 ) -> Iterator[SubgroupSums]:
-    """Yield every group, also an empty one: withholding a small group would reveal that it is small.
+    """Yield noisy sums for every subgroup, even an empty one: withholding a group would reveal that it is small.
 
     A patient is in one group of a column at most, so only the columns and the classes share the budget.
     """
@@ -127,7 +127,7 @@ def _classes(plan: Plan) -> list[str]:
 
 
 def _contributions(cases: Cases, name: str, members: Mask, plan: Plan) -> Floats:
-    """Return a row for each patient among some cases; `name` is a classifier's class, or else a metric."""
+    """Return each patient's contribution to the sums of the class or metric `name`, over the cases in `members`."""
     patients = cases.patients[members]
     if not plan.data.has_classes:
         return mean_contributions(cases.column(cases.message.metrics, name)[members], patients)
@@ -157,11 +157,11 @@ class NoisyReleases:
 
         Args:
             leaving: the message as `egress` has rebuilt it.
-            cases: from `take_cases`.
+            cases: the scores of single cases, from `take_cases`.
             token: has the hospital's limits and budget.
             plan: the job.
-            model: that was evaluated.
-            patients: on whom, according to the job's cohort; 0 if that is not known.
+            model: the evaluated model.
+            patients: the number of evaluated patients according to the job's cohort; 0 if unknown.
 
         Raises:
             RefusedError: BAD_METRICS; FILTER_FAILED or STORAGE_FULL if the ledger cannot be written.
@@ -210,7 +210,7 @@ class NoisyReleases:
 
 
 def _within(summary: NoisySummary, allowance: Allowance, plan: Plan, *, is_test: bool) -> NoisySummary:
-    """Apply the limits of the policy's `privacy.evaluation`."""
+    """Return the part of `summary` that the policy's `privacy.evaluation` allows to leave."""
     names = noisy_metrics(plan, is_test=is_test)[: allowance.most_metrics]
     entries = MEAN_ENTRIES if allowance.has_moments else MEAN_ENTRIES - 1
     means = {
@@ -221,7 +221,7 @@ def _within(summary: NoisySummary, allowance: Allowance, plan: Plan, *, is_test:
 
 
 def _subgroups_within(recorded: Summaries, leaving: NoisySummary, allowance: Allowance) -> Iterator[SubgroupSums]:
-    """Yield the subgroups that the policy still lists, with no more entries than leave of all patients."""
+    """Yield the subgroups that the policy still lists, each cut to the sums that `leaving` has for all patients."""
     totals = {**leaving.means, **leaving.classes}
     for each in recorded.subgroups:
         if each.noisy and each.column in allowance.subgroups and each.name in totals:

@@ -1,4 +1,4 @@
-"""Decide what leaves of the messages of one session, and record it first."""
+"""Filter the messages that a trainer's session sends to the hub, and audit them before they leave."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class Outgoing:
                 self._round = 0
 
     async def hello(self, received: pb.Hello) -> pb.Hello:
-        """Return the session's first message."""
+        """Audit and return the trainer's hello as the hub may receive it."""
         hello = egress.hello(received, self._token.min_cases)
         if self._cohorts is not None:
             self._cohorts.announce(self._token, received.validation_cases)
@@ -107,7 +107,7 @@ class Outgoing:
         return hello
 
     async def filter(self, message: pb.SiteMessage) -> pb.SiteMessage | None:
-        """Return what leaves of any later message; None if it is dropped."""
+        """Return a message that follows the hello as the hub may receive it; None if it is dropped."""
         match message.WhichOneof("body"):
             case "heartbeat":
                 return pb.SiteMessage(heartbeat=pb.Heartbeat())

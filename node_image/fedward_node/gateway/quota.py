@@ -13,9 +13,9 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 _ENTRY = re.compile(r"\d+ [0-9a-f]{64}")
 _FACTOR_AFTER_RESTART = 2
-"""A later attempt may start from a backup of the hub, and repeat rounds with other models."""
+"""The factor on the quota after the first attempt: a hub restored from a backup repeats rounds with other models."""
 _SPARE_VERSIONS = 10
-"""A trainer that has lost its state trains a round again, with another result."""
+"""Extra updates allowed per job: a trainer that has lost its state trains a round again, with another result."""
 
 
 def most_updates(plan: Plan) -> int:

@@ -19,7 +19,7 @@ STALL_S = 60.0
 SubmitContext = grpc.aio.ServicerContext[pb.UpdatePart, pb.UpdateReply]
 
 _CHECKPOINTS = 1024
-"""More than the chunks that can be on their way to the aggregator when a connection breaks."""
+"""How many states of the digest are kept: more than the chunks that can be in transit when a connection breaks."""
 
 
 class IncomingUpdate:
@@ -45,7 +45,7 @@ class IncomingUpdate:
                 yield pack_chunk(max(offset, start), rest, compression)
 
     async def receive(self, context: SubmitContext, start: int = 0) -> AsyncGenerator[tuple[int, bytes]]:
-        """Yield the update from `start` or before, with offsets; the last bytes only if the digest is right."""
+        """Yield (offset, data) from the last checkpoint up to `start`; the final chunk only if the digest matches."""
         while self._checkpoints and self._checkpoints[-1][0] > start:
             self._checkpoints.pop()
         offset, sha256 = self._checkpoints[-1] if self._checkpoints else (0, hashlib.sha256())

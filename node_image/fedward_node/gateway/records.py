@@ -44,18 +44,20 @@ def copies_of(
     datasets: Collection[str] = (),
     other_jobs: Sequence[StoredJob] = (),
 ) -> dict[str, Any]:
-    """Return path and content of each copy of a patient, their jobs with the data sets, and unsearchable folders.
+    """Find, and optionally erase, the stored copies of a patient's data.
+
+    Returns each copy's path and kind of content, the patient's jobs with their data sets, and unreadable folders.
 
     The answer also gives the data set of each job that has a cohort. Any other job may have read the patient.
 
     Args:
         state: the gateway's folder.
-        key: of the pseudonyms. It is not stored.
-        pseudonym: of the patient, or of one of their cases.
+        key: the site's key for pseudonyms. It is not stored.
+        pseudonym: the pseudonym of the patient, or of one of their cases.
         erase: also erase the copies, and record that.
         volumes: uids of the jobs whose trainers' volumes the caller has deleted, for the record.
         by: who has asked for the erasure, for the record.
-        datasets: search only these; all if there are none.
+        datasets: the data sets to search; all if empty.
         other_jobs: the jobs of `volumes` of which the gateway may have neither a cohort nor a model.
     """
     store, holdings = CohortStore(state), Holdings(state)
@@ -91,7 +93,10 @@ def _other_job(text: str) -> StoredJob:
 
 
 def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[str]) -> dict[str, float | None]:
-    """Return the spent ε of whole updates and of patients. After an update without one, they are None and infinite."""
+    """Return a data set's spent ε for "updates" and for "patients".
+
+    Once an update has left without the respective guarantee, the first is None and the second is infinite.
+    """
     ledger = Ledger(state / "ledger.db")
     is_unbounded = ledger.has_unbounded_updates(dataset, same_patients)
     patients = math.inf if is_unbounded else ledger.reported(dataset, same_patients)

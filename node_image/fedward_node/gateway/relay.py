@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 KEPT_AFTER_EXPIRY = timedelta(hours=1)
 """How long a plan outlives its token: the token may be renewed, and an update may be on its way."""
 CONNECT_S = 5.0
-"""Less than the time after which a trainer closes a stream without messages."""
+"""The timeout for connecting to an aggregator; shorter than the silence after which a trainer closes its stream."""
 
 AttendContext = grpc.aio.ServicerContext[pb.SiteMessage, pb.HubMessage]
 AttendCall = grpc.aio.StreamStreamCall[pb.SiteMessage, pb.HubMessage]
@@ -60,9 +60,8 @@ def verify_token(
     """Return the job token in a call's metadata.
 
     Args:
-        metadata: of the call.
         key: the site operator's public key.
-        identity: the gateway's own.
+        identity: the gateway's identity.
         now: the wall clock.
 
     Raises:
@@ -235,7 +234,10 @@ def _open(address: str, name: str, window: rpc.Options, certificate: Certificate
 
 
 async def _check(channel: grpc.aio.Channel, certificate: Certificate) -> None:
-    """Wait for the connection. Only a call that fails reports why there is none; any answer shows that there is one."""
+    """Wait until the channel is connected, or raise HUB_UNREACHABLE with the cause.
+
+    It makes a call, because gRPC reports the cause only when a call fails. Any answer proves the connection.
+    """
     if channel.get_state(try_to_connect=True) is grpc.ChannelConnectivity.READY:
         return
     call: object = channel.unary_unary("/grpc.health.v1.Health/Check")

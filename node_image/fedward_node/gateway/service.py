@@ -69,9 +69,8 @@ class Gateway:
     Args:
         state: folder for the ledger, the kept models and what is resumed after a restart.
         append: writes to the audit log, as `AuditLog.append`.
-        certificates: the site's.
+        certificates: the site's TLS certificates.
         operator_key: verifies job tokens.
-        metrics: to update.
 
     Raises:
         RefusedError: the ledger cannot be read.
@@ -143,7 +142,7 @@ class Gateway:
         self._models.sweep(now)
 
     def apply_retention(self, now: datetime) -> None:
-        """Erase what the hospital no longer keeps. It reads every cohort, so call it in a thread.
+        """Erase patient data older than the retention period. This reads every cohort, so call it in a thread.
 
         Raises:
             OSError, RefusedError: the disk is broken, or the erasure cannot be recorded.
@@ -192,7 +191,7 @@ class Gateway:
                     call.cancel()
 
     async def submit_update(self, _: object, context: SubmitContext) -> None:
-        """Send a trainer's update. A refusal of the update is a reply, one of the call a status."""
+        """Send a trainer's update to the hub. A refused update gets a reply, and a refused call a gRPC error status."""
         async with self._authorized(context, "SubmitUpdate") as token:
             plan = self._plans.get(token)
             async with self._transfers[token.job.uid], self._aggregators.connect(token) as channel:

@@ -33,7 +33,7 @@ class Spending:
         metrics.watch_ledger(self._show)
 
     def remember(self, token: JobToken) -> None:
-        """Store the budgets of a token's data set, which are also those of the others with its patients."""
+        """Store the token's budgets for its data set and for all data sets in `same_patients`."""
         group = {token.dataset, *token.same_patients}
         budgets = dict(self._budgets)  # a scrape may be reading it
         for dataset in group:

@@ -32,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class ExactSubgroups:
-    """Lets the subgroups of a plan leave in one version: a second one could differ by a corrected row."""
+    """Releases only one version of a plan's exact subgroup scores: two could differ by one patient's corrected row."""
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "subgroups"
@@ -58,7 +58,7 @@ class ExactSubgroups:
 
 
 def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> Iterator[SubgroupSums]:
-    """Yield only parts of totals that leave, since the parts would add up to a withheld one."""
+    """Yield the subgroup sums of the scores whose site totals leave. Subgroups would add up to a withheld total."""
     groups = list(cases.subgroups(allowance.subgroups))
     scored = scored_classes(plan.data.targets or ())
     for target in sorted({each.target for each in scored}):
@@ -72,7 +72,7 @@ def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> 
 
 
 def _sums_through_regions(cases: Cases, metrics: Sequence[str], leaving: Container[str]) -> list[Floats]:
-    """Return each case's weight in the sums of its score that follow from the totals of single regions.
+    """Return the cases' weights in each sum of case scores that the hub can derive from the totals of regions.
 
     A case's score is the mean over the regions that it has. The totals of some regions thus add up to a sum of such
     scores, if their cases have no other region.
@@ -100,7 +100,10 @@ def _of_metric(
 def _of_classes(
     cases: Cases, groups: Sequence[Subgroup], names: Sequence[str], min_cases: int
 ) -> Iterator[SubgroupSums]:
-    """A group leaves for all classes of a target or for none, because the others would reveal a withheld class."""
+    """Yield the releasable subgroups' results for the classes `names` of one target.
+
+    A group leaves for all these classes or for none, because the others would reveal a withheld class.
+    """
     labels = {name: cases.column(cases.message.labels, name) for name in names}
     totals = [own == label for own in labels.values() for label in (1, 0)]
     releasable = _releasable(cases, groups, totals, min_cases)
@@ -128,13 +131,13 @@ def _decisions(cases: Cases, members: Mask, is_correct: Mask) -> Decisions:
 def _releasable(
     cases: Cases, groups: Sequence[Subgroup], totals: Sequence[Mask], min_cases: int, known: Sequence[Floats] = ()
 ) -> list[Subgroup]:
-    """Take one group after the other, unless it isolates a few patients of a total together with those taken before.
+    """Return the groups that may leave, skipping each that could isolate a few patients together with earlier ones.
 
     Args:
-        cases: of the test.
-        groups: of all columns.
+        cases: the test cases.
+        groups: the subgroups of all columns.
         totals: the cases of each sum that leaves for the whole site, such as the positive ones.
-        min_cases: the policy's.
+        min_cases: the fewest patients that a released number may describe.
         known: each case's weight in further sums that the hub can compute.
     """
     one_case_each = []
@@ -154,7 +157,7 @@ def _releasable(
 
 
 def _may_isolate(membership: Floats, min_cases: int) -> bool:
-    """Return whether some weighted sum of these sums might be of fewer patients than `min_cases`.
+    """Return whether a linear combination of the released sums might describe fewer than `min_cases` patients.
 
     The patients are dealt into disjoint sets, each of whose rows span all rows. A combination of the sums that cancels
     for all patients of one set cancels for everyone. Any other therefore includes a patient of each set. With one
@@ -163,7 +166,7 @@ def _may_isolate(membership: Floats, min_cases: int) -> bool:
 
     Args:
         membership: (patients, sums); a patient's weight in a sum.
-        min_cases: the policy's.
+        min_cases: the fewest patients that a released number may describe.
     """
     if not len(membership):
         return False

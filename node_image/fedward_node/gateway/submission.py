@@ -69,10 +69,10 @@ class _Submission:
     """An update that a trainer has announced.
 
     Attributes:
-        header: as `egress` has rebuilt it.
+        header: the update's header, as `egress` has rebuilt it.
         loss: the patients' (ε, δ) that the trainer reports.
         context: the trainer's call, from which the update's chunks are read.
-        channel: to the aggregator.
+        channel: the channel to the aggregator.
         withheld: the filters that the gateway adds itself, before those of job and policy.
     """
 
@@ -105,7 +105,7 @@ class Submissions:
         masking: masks the updates of jobs with secure aggregation.
         audit: the audit log.
         metrics: the gateway's metrics.
-        cohorts: have the numbers of the jobs' patients.
+        cohorts: the source of each job's numbers of patients.
     """
 
     def __init__(
@@ -130,10 +130,10 @@ class Submissions:
         """Send a trainer's update, and return the aggregator's answer.
 
         Args:
-            token: the trainer's.
+            token: the trainer's job token.
             plan: the job.
             context: the trainer's `SubmitUpdate` call.
-            channel: to the aggregator.
+            channel: the channel to the aggregator.
 
         Raises:
             RefusedError: the update may not leave, or is not what its header says.
@@ -173,13 +173,13 @@ class Submissions:
         return await self._submit_unchanged(submission)
 
     async def _withheld(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> tuple[Filter, ...]:
-        """Return the filter that keeps the covariance of version 0.5 at the site, whichever release the trainer has."""
+        """Return a filter that excludes the scan profile if the model has room for the covariance of version 0.5."""
         if plan.training.prediction_checks and (await self._layout(header, plan, channel)).has_room_for_covariance:
             return (Exclude(name="exclude", tensors=(SCAN_PROFILE,)),)
         return ()
 
     def _apply_quota(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> None:
-        """Refuse an update beyond the plan's rounds, and remove the scores of a validation beyond the plan's."""
+        """Refuse an update beyond the planned number, and drop the scores of a validation beyond the planned number."""
         # The ε of shared noise holds for the plan's rounds, each with one version.
         is_unplanned = shared_noise.settings_of(plan) is not None and not 1 <= header.round <= plan.rounds.count
         if is_unplanned or not self._quota.take_update(token, plan, header):
@@ -209,7 +209,7 @@ class Submissions:
         return await self._submit_once(submission, self._description(submission, "masked"))
 
     async def _submit_once(self, submission: _Submission, description: Path) -> pb.UpdateReply:
-        """Send the release that `description` names. It is made only if it is not stored yet."""
+        """Send the filtered update that the file `description` describes; filter it first unless it is stored."""
         receipt = description.with_suffix(".receipt")
         if receipt.exists():
             return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))
@@ -237,7 +237,10 @@ class Submissions:
         return await asyncio.shield(self._filter(submission, raw, layout, description, mask))
 
     async def _check_first_version(self, token: JobToken, header: pb.UpdateHeader) -> None:
-        """Refuse new shared noise for a round: two sums would average it out, also for sites that are charged once."""
+        """Refuse a second, different update for a round with shared noise.
+
+        Two sums would average the noise out, also for sites that are charged once.
+        """
         sent = await asyncio.to_thread(self._ledger.updates_of, token, header.round)
         if sent - {header.digest.hex()}:
             detail = f"another update of round {header.round} has left, and shared noise allows no second one; "
@@ -324,7 +327,7 @@ class Submissions:
         rmtree(self._job_folder(job), ignore_errors=True)
 
     def sweep(self, jobs: Collection[str]) -> None:
-        """Delete the releases of all jobs but these; a repeated release would be the same."""
+        """Delete the filtered updates of all jobs except `jobs`. Filtering again would give the same bytes."""
         kept = {self._job_folder(job) for job in jobs}
         for folder in self._folder.iterdir():
             if folder not in kept:
@@ -356,7 +359,7 @@ class Submissions:
         )
 
     async def _layout(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> Layout:
-        """Return the layout of the job's models, read from the beginning of the one that was trained.
+        """Return the layout of the job's models, fetched once from the header of the round's global model.
 
         Raises:
             RefusedError: TOO_LARGE, the update has more bytes than any of this model.
@@ -405,7 +408,7 @@ class Submissions:
         description: Path,
         mask: Callable[[BlockSource, Layout], MaskedUpdate] | None,
     ) -> Release:
-        """Make a release from the update in the file `raw`, and delete that."""
+        """Filter the update in the file `raw`, store the result, and delete `raw`."""
         key = self._release_key(submission)
 
         def run() -> Release:
@@ -434,7 +437,7 @@ class Submissions:
 
 
 def _noise_facts(plan: Plan) -> dict[str, float]:
-    """Return what the reported ε of shared noise assumes, and the ε of the whole job without that assumption."""
+    """Return the audit facts of shared noise: the assumed colluding sites, and the job's ε from this site's noise."""
     shared = shared_noise.settings_of(plan)
     if shared is None:
         return {}

@@ -54,7 +54,7 @@ REPORT_FAILURE_S = 60.0
 _CLOSING_S = 60.0
 """How long a hub may take after a round's deadline and grace period to send its next instruction."""
 _SLOWER_FOR_TASKS = 30
-"""Repeating a task starts the program again, so the longest pause is this many times that between calls."""
+"""The longest pause before repeating a task, as a multiple of that between calls: a task restarts the program."""
 
 _log = logging.getLogger(__name__)
 
@@ -70,7 +70,7 @@ class Assignment:
         job_token: file of the signed job token.
         state: folder for what is resumed after a crash.
         gateway: host:port.
-        gateway_ca: file of the CA certificates that the gateway's may come from (PEM).
+        gateway_ca: the PEM file of the CA certificates that verify the gateway.
         data: the data set's folder; without it, no cohort is kept.
     """
 
@@ -212,7 +212,7 @@ class Agent:
         return measured
 
     async def _follow_instructions(self) -> None:
-        """Follow each instruction until the next one."""
+        """Carry out the hub's instructions until `Finish`. A new instruction cancels the work on the previous one."""
         current: Instruction | None = None
         work: asyncio.Task[None] | None = None
         receiving: asyncio.Task[Instruction] | None = None
@@ -245,7 +245,7 @@ class Agent:
         await self._handover.run(finish, evaluations, table)
 
     async def _follow(self, instruction: Instruction) -> None:
-        """Carry out an instruction; after a full disk again, because the hub does not repeat it."""
+        """Carry out an instruction, and retry after errors such as a full disk: the hub does not send it again."""
         backoff = Backoff(self._backoff.first, self._backoff.cap * _SLOWER_FOR_TASKS)
         for failures in itertools.count(1):
             try:

@@ -19,7 +19,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class _Progress:
-    """What a restarted trainer continues from. The model is selected by the hub's rules."""
+    """The progress of training alone, from which a restarted trainer resumes. The hub's rules select the best model."""
 
     last_round: int
     trained: int = 0
@@ -51,7 +51,7 @@ class Selected:
 
 
 def plan_without_federation(plan: Plan) -> Plan:
-    """Return the plan for training alone: no global model to stay close to, no noise, and no tensor set apart."""
+    """Return the plan for training alone: without proximal term, differential privacy and local tensors."""
     training = plan.training.model_copy(update={"proximal": 0.0, "differential_privacy": None})
     trainable = plan.model.trainable and (*plan.model.trainable, *plan.model.local)
     model = plan.model.model_copy(update={"local": (), "trainable": trainable})

@@ -1,4 +1,4 @@
-"""Train without a federation, on one site's data or on the pooled data of several, to compare with."""
+"""Train baselines for the federated model, on one site's data or on the pooled data of several."""
 
 from __future__ import annotations
 

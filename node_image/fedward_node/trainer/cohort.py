@@ -24,7 +24,10 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
 _SHARE_OF_SEARCHING = 0.02
-"""Of the time. Only the top folder and the known lists are read before every task, as a large tree takes seconds."""
+"""The share of time spent searching the whole data set for opt-out lists.
+
+A large tree takes seconds, so only the top folder and the known lists are read before every task.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -35,7 +38,7 @@ class CohortKeeper:
     Args:
         data: the data set's folder.
         state: the trainer's state folder.
-        job_token: its file, beside which the site's key is.
+        job_token: the job token's file. The site's key for pseudonyms is in the same folder.
     """
 
     def __init__(self, gateway: GatewayClient, plan: Plan, data: Path, state: Path, job_token: Path) -> None:
@@ -51,7 +54,7 @@ class CohortKeeper:
         self._reported = b""
 
     async def fetch(self, token: bytes) -> None:
-        """Prepare the program's files, before it starts.
+        """Fetch the cohort from the gateway and write it, with its key, for the training program to read at its start.
 
         Raises:
             RefusedError: the cohort was fixed with another key, or the opt-outs cannot be read.
@@ -76,7 +79,7 @@ class CohortKeeper:
         write_file(folder.fixed, cohort.to_json())
 
     async def report(self, token: bytes) -> None:
-        """Have the gateway store what the program has found, if that is new, and erase the patients who have left.
+        """Have the gateway store the program's cohort if it has changed, and erase the scores of patients who left.
 
         Call it between tasks, and before their results leave.
         """
@@ -105,7 +108,10 @@ class CohortKeeper:
         await asyncio.to_thread(self._erase, cohort, {member.patient for member in cohort.members})
 
     async def abandon(self, token: bytes) -> None:
-        """Erase those who have opted out when the program has refused the data, as after a site's last withdrawal."""
+        """Erase the data of patients who opted out, after the program has refused the data set.
+
+        This happens, for example, when a site's last patient withdraws.
+        """
         if not self._folder.read_fixed().members:  # a start that fails must not fix the cohort
             return
         await self.report(token)
@@ -117,7 +123,7 @@ class CohortKeeper:
                 await asyncio.to_thread(copy.erase)
 
     async def has_new_opt_outs(self) -> bool:
-        """Return whether the program has to read the data again.
+        """Return whether the opt-outs have changed, so that the program has to read the data again.
 
         Raises:
             RefusedError: the opt-outs cannot be read.

@@ -1,4 +1,4 @@
-"""Count the built-in classifier's held-out cases by the rule with which `fedward predict` decides."""
+"""Predict the classes of the built-in classifier's held-out cases by the same rule as `fedward predict`."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from fedward_protocol.plan.evaluation import ACCURACY
 
 
 def decided(scores: CaseScores, plan: Plan, thresholds: Mapping[str, float]) -> CaseScores:
-    """Return the scores with the decisions, and the accuracy, of the delivered model. Those of other programs stay.
+    """Add the built-in classifier's predicted classes and accuracy to the scores; return other scores unchanged.
 
     Args:
-        scores: of one evaluation.
+        scores: the scores of one evaluation's cases.
         plan: the job; a threshold that it states takes precedence.
-        thresholds: the hub's, by the key of a class.
+        thresholds: the decision thresholds that the hub chose, by the key of a class.
     """
     scored = scored_classes(plan.data.targets or ())
     if not (plan.model.is_built_in and scores.probabilities and scores.classes == [each.key for each in scored]):

@@ -15,7 +15,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
 Fetch = Callable[[pb.ModelRef, Path], Awaitable[None]]
-"""Completes a file and verifies its digest, also if it exists already."""
+"""A function that downloads or resumes a file, and verifies its digest even if the file exists already."""
 
 _VALUE_BYTES = 4
 
@@ -28,7 +28,7 @@ def part_of(path: Path) -> Path:
 
 
 async def download(model: pb.ModelRef, path: Path, encoding: Encoding, fetch: Fetch) -> None:
-    """Make `path` the model, and delete all other files of its folder, where files are named by their digests.
+    """Download the model to `path`, and delete all other files of its folder, where files are named by digest.
 
     Raises:
         RefusedError: as `fetch`.
@@ -44,7 +44,10 @@ async def download(model: pb.ModelRef, path: Path, encoding: Encoding, fetch: Fe
 
 
 def _missing_patches(model: pb.ModelRef, path: Path) -> Sequence[pb.Patch]:
-    """Return the patches from the newest model that is here, whole or with more bytes than they have."""
+    """Return the patches that lead from the newest usable model on disk to `model`; empty if there is none.
+
+    A partly downloaded model is usable if it has more bytes than those patches.
+    """
     if not path.exists():
         for first in reversed(range(len(model.patches))):
             patches = model.patches[first:]

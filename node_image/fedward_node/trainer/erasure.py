@@ -40,7 +40,10 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
 
 
 def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
-    """Yield all copies in the state of a trainer that does not run. A running program renews its own features."""
+    """Yield all copies of the selected patients' data in the state folder of a stopped trainer.
+
+    These include the cached features, which a running program renews itself.
+    """
     yield from copies_of_results(state, selection)
     if selection.patients:
         yield from _matching(state, Content.FEATURES, "program/features.db*")
@@ -74,7 +77,7 @@ def _in_scores(path: Path, selection: Selection) -> Iterator[Copy]:
 
 
 def _has_scores(checkpoint: Path) -> bool:
-    """Return whether a round's checkpoint has the JSON of its validation. Without it, the round starts again."""
+    """Return whether a round's checkpoint contains validation scores of patients. Erasing it restarts the round."""
     if not checkpoint.stat().st_size:
         return False
     with checkpoint.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
@@ -82,7 +85,10 @@ def _has_scores(checkpoint: Path) -> bool:
 
 
 def _in_update(path: Path) -> Iterator[Copy]:
-    """The update itself stays, because training its round again would spend privacy a second time."""
+    """Yield the validation scores in a stored update's header as a copy that can be erased.
+
+    The update itself stays, because training its round again would spend privacy a second time.
+    """
     header = pb.UpdateHeader.FromString(path.read_bytes())
     if header.report.HasField("summaries"):
         header.report.ClearField("summaries")

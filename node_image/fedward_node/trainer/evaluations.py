@@ -27,9 +27,9 @@ from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 TABLE = "cases.csv"
-"""In the trainer's state folder."""
+"""The file name of the table of single cases, in the trainer's state folder."""
 _MOST_CASES_NBYTES = 4_000_000
-"""A message takes 4 MiB, enough for 350,000 cases of one class."""
+"""The size limit for the scores of single cases: it fits a 4 MiB message, and holds 350,000 cases of one class."""
 
 _log = logging.getLogger(__name__)
 
@@ -53,7 +53,7 @@ class Evaluations:
         is_test: bool = False,
         thresholds: Mapping[str, float] | None = None,
     ) -> pb.Evaluation:
-        """Store a result's single cases, and return what is sent of it; a classifier decides at `thresholds`."""
+        """Store a result's case scores, and return the evaluation to send. A classifier decides at `thresholds`."""
         evaluation = pb.Evaluation(
             round=model.round,
             model_digest=model.digest,
@@ -80,7 +80,7 @@ class Evaluations:
         return evaluation
 
     def scores(self, model_digest: bytes, split: str) -> CaseScores | None:
-        """Return a model's single cases of "validation" or "test", if the program reported any."""
+        """Return a model's case scores in the split "validation" or "test", if the program reported any."""
         path = self._path(model_digest, split)
         return CaseScores.from_json(gzip.decompress(path.read_bytes())) if path.exists() else None
 
@@ -125,10 +125,10 @@ def _count_accuracy(evaluation: pb.Evaluation, scores: CaseScores) -> None:
 
 
 def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
-    """Return what the gateway needs to bound each patient's part in noisy scores. It has no names.
+    """Return the case scores without names, from which the gateway computes noisy scores.
 
     Raises:
-        RefusedError: TRAINING_FAILED if it does not fit a message.
+        RefusedError: TRAINING_FAILED if they do not fit a message.
     """
     numbers = {patient: number for number, patient in enumerate(dict.fromkeys(scores.patients))}
     cases = pb.SingleCases(patients=[numbers[patient] for patient in scores.patients])
@@ -147,7 +147,7 @@ def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
 
 
 def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str]) -> dict[str, Moments]:
-    """Return the paired differences of two models; cases are matched by name."""
+    """Return the moments of each metric's differences, `federated` minus `alone`; cases are matched by name."""
     positions = {case: position for position, case in enumerate(alone.cases)}
     if positions.keys() != set(federated.cases):
         _log.warning("the model trained alone was tested on other cases; give the cases the same names at each start")

@@ -16,9 +16,9 @@ from fedward_protocol.quantities import GPUS, read_variable
 from fedward_protocol.reasons import Reason, RefusedError
 
 VARIABLE = GPUS
-"""The number of GPUs that must work; the site's operator sets it."""
+"""The environment variable with the number of GPUs that must work; the site's operator sets it."""
 TIMEOUT_S = 300.0
-"""Loading torch and CUDA from a cold disk can take minutes; a broken driver can hang for ever."""
+"""The timeout of the GPU check. Loading CUDA from a cold disk can take minutes; a broken driver can hang for ever."""
 _DRIVER = Path("/proc/driver/nvidia/version")
 _LONGEST_PROBLEM = 1000
 
@@ -72,7 +72,7 @@ async def examine_gpus() -> dict[str, Any]:
 
 
 async def _run_check(result: Path) -> str | None:
-    """Let a child process write `result`; return why it did not."""
+    """Run the GPU check in a child process that writes `result`; return why it failed, or None."""
     command = (sys.executable, "-m", "fedward_imaging.gpu_check", str(result))
     process = await asyncio.create_subprocess_exec(
         *command, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT

@@ -21,7 +21,7 @@ class GpuUsage:
     """Measures one GPU in the background.
 
     Attributes:
-        uuid: of the GPU, as PyTorch gives it; nothing is measured without one.
+        uuid: the GPU's UUID, as PyTorch gives it; nothing is measured without one.
         latest: the last measurement.
     """
 

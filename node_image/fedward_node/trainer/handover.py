@@ -19,7 +19,7 @@ from fedward_protocol.tensors import CHUNK
 from fedward_protocol.wire import federation_pb2 as pb
 
 _TRIES = 20
-"""With the usual pauses, about as long as a gateway takes to restart."""
+"""How often sending a file is tried. With the usual pauses, this lasts about as long as a gateway's restart."""
 
 _log = logging.getLogger(__name__)
 
@@ -28,9 +28,8 @@ class Handover:
     """Sends the files that a gateway's `Finish` requests. A failure is logged, because the job has completed anyway.
 
     Args:
-        gateway: the site's.
         state: the trainer's state folder; the program's own is `program` in it.
-        backoff: between tries.
+        backoff: the pauses between tries.
     """
 
     def __init__(self, gateway: GatewayClient, state: Path, backoff: Backoff) -> None:

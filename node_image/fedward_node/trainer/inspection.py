@@ -26,7 +26,7 @@ from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_
 from fedward_protocol.reasons import RefusedError
 
 _OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
-"""They are no part of the report's warnings, which a policy can share with the hub."""
+"""The notices about opt-outs. They are left out of the report's warnings, which a policy can share with the hub."""
 
 
 def write_report(data: Path, layout: str, out: Path) -> Inspection:
@@ -66,7 +66,7 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
 
 
 def _check_opt_outs(data: Path, layout: str) -> OptOutCheck:
-    """Compare the opt-outs with the cases, unless only a researcher's program can find those."""
+    """Match the opt-outs to the cases. In the layout "files", whose cases are unknown here, only count the lines."""
     if not os.access(data, os.R_OK | os.X_OK):
         return OptOutCheck()  # the inspection reports that obstacle
     lines = sum(not line.is_header for line in read_opt_outs(data).lines)

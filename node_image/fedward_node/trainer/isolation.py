@@ -16,7 +16,7 @@ _REJECTS = 0x200
 
 
 def check_isolation() -> None:
-    """Check the pod that this process runs in.
+    """Check that network policies isolate the pod that this process runs in.
 
     Raises:
         RefusedError: it is not isolated.

@@ -1,4 +1,4 @@
-"""The command that starts a training program, why it has ended, and its single run that creates the first model."""
+"""Start a training program, explain why it has ended, and run it once to create the first model."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
 _OF_TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE")
-"""Variables that this process may have from elsewhere; torchrun sets its own for the program."""
+"""Environment variables that the program must not inherit, because torchrun sets its own."""
 _ONLY_RANK = {
     "RANK": "0",
     "LOCAL_RANK": "0",

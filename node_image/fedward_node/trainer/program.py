@@ -31,15 +31,15 @@ from fedward_protocol.plan import Encoding, Plan, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_CRASHES = 3
-"""In one task; then the trainer asks for a fresh pod, or the site leaves the job."""
+"""After this many crashes in one task, the trainer asks for a fresh pod, or the site leaves the job."""
 STOP_GRACE_S = 30.0
-"""From the request to stop a task to SIGKILL."""
+"""How long a program has to stop a task on request before it is terminated."""
 EXIT_GRACE_S = 10.0
-"""From the end of the job to SIGTERM, and from there to SIGKILL."""
+"""How long a program has to exit after the job's end before SIGTERM, and after SIGTERM before SIGKILL."""
 _STACK_S = 0.5
 """How long a hanging program has to print its stacks."""
 _LONGEST_MESSAGE = 1 << 20
-"""Bytes; a result with the most metrics that a plan allows exceeds asyncio's default."""
+"""The most bytes in a program's message. A result with the most metrics allowed exceeds asyncio's default."""
 
 _log = logging.getLogger(__name__)
 
@@ -70,14 +70,14 @@ class Task:
     """One round's work.
 
     Attributes:
-        round: 1 to the plan's count; of a task that only evaluates, the round of the model.
+        round: the round to train, from 1; for a task that only evaluates, the round of the model.
         model: the global weights (safetensors, float32).
         output: the file for the trained weights; None for a task that only evaluates.
         evaluates: whether to evaluate the model.
         contributed_round: the last aggregated round with an update of this site; 0 if none is known.
         tests: whether to evaluate on the test cases.
-        best_round: of the best model so far, whose local tensors are kept; 0 if it is not known.
-        update_format: with it, `output` gets the update instead of the trained weights.
+        best_round: the round of the best model so far, whose local tensors are kept; 0 if unknown.
+        update_format: if set, `output` gets the update in this format instead of the trained weights.
     """
 
     round: int
@@ -96,7 +96,7 @@ class Result:
 
     samples: int
     metrics: Mapping[str, tuple[float, int]]
-    """Sum over cases and their number, by name."""
+    """Each metric's sum over cases and number of cases, by its name."""
     steps: int = 0
     loss: float = math.nan
     evaluate_s: float = 0.0
@@ -146,7 +146,7 @@ class ProgramProcess:
         processes: overrides the number that the plan asks for.
         has_fresh_pods: whether the operator replaces this pod on request.
         watchdog: decides when the program hangs.
-        min_cases: of the hospital's policy.
+        min_cases: the `minCases` of the hospital's policy.
         label_findings: the file for the check of labels; None for no check.
     """
 
@@ -201,7 +201,7 @@ class ProgramProcess:
         return await self._until_final(self._start)
 
     async def run(self, task: Task, report: Callable[[Progress], None]) -> Result:
-        """Run a task; after a crash, again."""
+        """Run a task, and repeat it if the program crashes."""
 
         async def attempt() -> Result:
             await self._start()  # an earlier task may have been cancelled while the program started again
@@ -215,7 +215,7 @@ class ProgramProcess:
             self._process.terminate()
 
     async def close(self, *, finished: bool) -> None:
-        """End the program: in order once the job is finished, at once otherwise."""
+        """End the program: let it exit by itself if the job is `finished`, and otherwise terminate it at once."""
         if self._process is not None and finished:
             self._send(finish=True)
             await self._has_ended()
@@ -225,8 +225,8 @@ class ProgramProcess:
         """Repeat an attempt after crashes.
 
         Raises:
-            RefusedError: trying again would not help, or did not.
-            FreshPodError: it did not help, and a fresh pod may.
+            RefusedError: the failure is final, or the program has crashed `MOST_CRASHES` times.
+            FreshPodError: the program keeps crashing, and the operator can replace the pod.
         """
         for crashes in itertools.count(1):
             try:
@@ -377,7 +377,7 @@ class ProgramProcess:
         return message
 
     async def _has_ended(self) -> bool:
-        """Wait a while for the program to end."""
+        """Wait up to `EXIT_GRACE_S` for the program to end, and return whether it has."""
         assert self._process is not None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(EXIT_GRACE_S):
@@ -400,7 +400,10 @@ class ProgramProcess:
 
 
 def _request_stacks(connection: asyncio.StreamWriter) -> None:
-    """Signal the process at the other end, which is not our child under torchrun. Only Linux reports its id."""
+    """Signal the process at the other end of the socket to print its stacks.
+
+    Under torchrun it is not a child of this process, and only Linux reports its id.
+    """
     if sys.platform == "linux":
         with contextlib.suppress(OSError):
             credentials = connection.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)

@@ -50,10 +50,10 @@ class GatewayClient:
 
     Args:
         address: host:port.
-        name: in the gateway's certificate.
-        authorities: file of the CA certificates that the gateway's may come from (PEM).
+        name: the server name in the gateway's certificate.
+        authorities: the PEM file of the CA certificates that verify the gateway.
         token: file of the signed job token.
-        compression: of chunks.
+        compression: how the chunks of models and updates are compressed.
     """
 
     def __init__(
@@ -100,7 +100,7 @@ class GatewayClient:
                 silence.reschedule(asyncio.get_running_loop().time() + SILENCE_S)
 
     async def fetch(self, token: bytes, job: pb.JobRef, model: pb.ModelRef, path: Path) -> None:
-        """Fetch a model to `path`, from where an earlier call broke.
+        """Download a model to `path`, resuming an interrupted download.
 
         Raises:
             RefusedError: it was refused, or has another digest.
@@ -218,7 +218,7 @@ class _PartDigest:
 
 
 def _reopen(path: Path) -> Path:
-    """Return the file of an incomplete model. A complete one is verified again: a power cut may have damaged it."""
+    """Return the partial file of a download. A complete model is moved there to be checked for damage again."""
     part = part_of(path)
     if path.exists():
         path.replace(part)
@@ -272,7 +272,6 @@ def decide(reason: Reason, *, is_token_renewed: bool = False) -> Decision:
     """Return what a refusal means for the trainer.
 
     Args:
-        reason: of the refusal.
         is_token_renewed: whether the job token was renewed since the refused call.
     """
     if reason in _RETRY or (reason is Reason.JOB_TOKEN_EXPIRED and is_token_renewed):
@@ -299,11 +298,11 @@ class Session:
         gateway: the site's gateway.
         hello: the first message of each stream.
         throughput: returns the throughput in a stage.
-        backoff: between connections.
+        backoff: the pauses between attempts to connect.
 
     Attributes:
-        instructions: the hub's. The latest one counts; it is repeated after a reconnection.
-        welcome: of the latest stream.
+        instructions: the queue of the hub's instructions. The latest one counts; it is repeated after a reconnection.
+        welcome: the hub's first message on the latest stream.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Send the gateway what it needs to score the subgroups of a test. It has no names."""
+"""Add the data that the gateway needs to score a test's subgroups. It names no case and no patient."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.wire import federation_pb2 as pb
 
 _MOST_NBYTES = 4_100_000
-"""A message takes 4 MiB."""
+"""The size limit for a test with subgroups, just below the 4 MiB of a gRPC message."""
 
 _log = logging.getLogger(__name__)
 
 
 def add_subgroups(test: pb.Evaluation, scores: CaseScores, plan: Plan) -> None:
-    """Add each case's groups to a test. One with exact scores has no single cases yet, and gets them too."""
+    """Add each case's subgroups to a test, and also the case scores if the job has no `evaluation.noise`."""
     wanted = plan.evaluation.subgroups
     if not (wanted and scores.subgroups and scores.cases):
         return

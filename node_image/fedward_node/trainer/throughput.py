@@ -28,7 +28,7 @@ class _Step:
 
 
 class Throughput:
-    """Counts training cases, and their rate and the wait for them over the last minute."""
+    """Counts training cases, and measures cases per second and the wait for data over the last minute."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -41,7 +41,7 @@ class Throughput:
         self._recent.append(_Step(self._clock(), cases, data_wait, amp_scale))
 
     def read(self, stage: str) -> pb.Throughput:
-        """Return the count, and the rate while the program trains."""
+        """Return the number of processed cases and, in the stage "train", the recent rate and wait for data."""
         now = self._clock()
         while self._recent and (stage != "train" or now - self._recent[0].ended > WINDOW_S):
             self._recent.popleft()
@@ -60,6 +60,6 @@ class Throughput:
         return throughput
 
     def mostly_waits(self, measured: pb.Throughput) -> bool:
-        """Return whether the latest `read` shows more waiting than training, beyond the start of a loader."""
+        """Return whether the program waits for data more than it trains; False until half a window is measured."""
         is_settled = bool(self._recent) and self._recent[-1].ended - self._recent[0].ended >= WINDOW_S / 2
         return is_settled and measured.data_wait_ratio > 0.5

@@ -11,12 +11,12 @@ _SHORTEST_S, _LONGEST_S = 60.0, 900.0
 
 
 def least_silence_s(deadline_s: float) -> float:
-    """Return the silence that is always allowed: a round's deadline, but 1 to 15 minutes."""
+    """Return the seconds that a program may always be silent: a round's deadline, limited to 1 to 15 minutes."""
     return min(max(deadline_s, _SHORTEST_S), _LONGEST_S)
 
 
 class Watchdog:
-    """The silences of a program during its tasks.
+    """Decides how long a training program may be silent during a task before it counts as hanging.
 
     A silence is suspicious only where the program has shown how long it takes: between training steps, and anywhere in
     a kind of task that it has completed with reports. Each alarm raises the limit, in case it was a false one.
