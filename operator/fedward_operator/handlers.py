@@ -34,7 +34,7 @@ async def start(settings: kopf.OperatorSettings, memo: kopf.Memo, **_: Any) -> N
 @kopf.on.login(registry=hub)
 @kopf.on.login(registry=site)
 async def login(memo: kopf.Memo, **_: Any) -> kopf.AiohttpSession:
-    """Connect as our own client does; Kopf calls this again when a token has expired."""
+    """Give Kopf a session with the operator's credentials; Kopf calls this again when a token has expired."""
     client = memo.manager.client
     session = aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(ssl=client.ssl_context), headers=await client.authorization(), trust_env=True
@@ -47,7 +47,7 @@ async def login(memo: kopf.Memo, **_: Any) -> kopf.AiohttpSession:
 @kopf.on.event(GROUP, VERSION, "sitejobs", registry=site)
 @kopf.on.event(GROUP, VERSION, "sitepolicies", registry=site)
 async def update_cache(event: kopf.RawEvent, resource: kopf.Resource, memo: kopf.Memo, **_: Any) -> None:
-    """Store the object; that queues it for its controller."""
+    """Apply a watch event to the cache, which queues the object for its controller."""
     memo.manager.own_informers[resource.plural].update(event["type"], dict(event["object"]))
 
 

@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 _PREFIX = "fedward_operator_"
 _JOB = ("job_namespace", "job_name")
 _MAX_JOBS, _MAX_SITES = 2000, 1800
-"""Jobs, and sites of jobs, that one scrape shows; a job's aggregator shows all of its sites."""
+"""The most jobs, and the most sites of jobs, in one scrape. A job's aggregator exports all of its sites."""
 
 Gauges = Mapping[str, tuple[str, tuple[str, ...]]]
-"""Description and labels by name."""
+"""The description and label names of each gauge, by its name."""
 
 _PROCESS: Gauges = {
     "queue_depth": ("Objects that wait to be reconciled", ("kind",)),
@@ -98,7 +98,7 @@ _SITE: Gauges = {
 Sample = tuple[str, tuple[str, ...], float]
 """Name of a gauge, label values and value."""
 Source = Callable[[], Iterable[Sample]]
-"""Called for each scrape, from another thread."""
+"""A function that returns samples. It is called for each scrape, from another thread."""
 
 
 class Metrics(Collector):

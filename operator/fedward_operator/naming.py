@@ -19,7 +19,7 @@ HUB_GENERATION = "fedward.io/hub-generation"
 RETRY = "fedward.io/retry"
 """On a SiteJob at a hospital: changing the value starts a failed trainer again."""
 RECORD = "fedward.io/record"
-"""On a FederatedJob: what it needs after a restore from a backup."""
+"""The annotation of a FederatedJob with its original uid and status, for a restore from a backup."""
 AGGREGATOR_POD = "fedward.io/aggregator-pod"
 """On the claim of a stopped aggregator: its pod template, from which `fedward report` builds the pod that reads it."""
 LABEL_RESTARTS = "fedward.io/restarts"
@@ -27,10 +27,13 @@ LABEL_QUEUE = "kueue.x-k8s.io/queue-name"
 
 APPROVED = "fedward.io/approved-digest"
 APPROVER = "fedward.io/approved-by"
-"""On SiteJobs at a hospital. The API server lets users write only their own name (sitejobs-approvals.yaml)."""
+"""The annotation of a hospital's SiteJob that names who approved it.
+
+The API server lets users write only their own name (sitejobs-approvals.yaml).
+"""
 DECLINER = "fedward.io/declined-by"
 DECLINE_REASON = "fedward.io/decline-reason"
-"""Likewise for a refusal. The hub receives the reason, but not the name."""
+"""The annotation with the reason why a person declined a SiteJob. The hub receives it, but not the person's name."""
 LABEL_INITIAL_JOB = "fedward.io/initial-job"
 """On SiteJobs: the job whose model this one continues. Sites of 0.2 could not store it in the spec."""
 
@@ -42,7 +45,7 @@ TRAINER_DIGEST = "fedward.io/trainer-digest"
 
 OFFER = "fedward.io/offer"
 STATISTICS = "fedward.io/statistics"
-"""On a site's Lease. Not a part of the offer, which earlier hubs discard if it has a field that they lack."""
+"""The annotation of a site's Lease with the shared statistics. Earlier hubs would discard an offer that had them."""
 PRIVACY_LOSS = "fedward.io/privacy-loss"
 """On the ConfigMap of a plan: the ε that it gives each patient."""
 INSPECT = "fedward.io/inspect"
@@ -71,7 +74,7 @@ def plan(job: str) -> str:
 
 
 def aggregator(job: str) -> str:
-    """Service, claim and network policy of a job's aggregator."""
+    """Name the Service, claim and network policy of a job's aggregator."""
     return f"{job}-aggregator"
 
 
@@ -84,12 +87,12 @@ def aggregator_job(job: str, attempt: int) -> str:
 
 
 def tracker(job: str) -> str:
-    """Job that logs a FederatedJob to MLflow, and its network policy."""
+    """Name the Job that logs a FederatedJob to MLflow, and its network policy."""
     return f"{job}-tracker"
 
 
 def site_job(job: str, namespace: str) -> str:
-    """A job's SiteJobs, unique among the jobs of all namespaces."""
+    """Name a job's SiteJobs, uniquely among the jobs of all namespaces."""
     digest = hashlib.sha256(f"{namespace}/{job}".encode()).hexdigest()[:8]
     return f"{job}-{digest}"
 
@@ -108,7 +111,7 @@ def inspection_job(dataset: str, basis: str) -> str:
 
 
 def state(site_job: str) -> str:
-    """Claim for the state from which a trainer resumes."""
+    """Name the claim for the state from which a trainer resumes."""
     return f"{site_job}-state"
 
 

@@ -91,7 +91,7 @@ class JobView:
         gpus: GPUs of its pod.
         failures: failed pods, without disrupted ones.
         restarts: Jobs of this attempt that ended with a request for a fresh pod.
-        suspended: by Kueue or an administrator.
+        suspended: whether Kueue or an administrator has suspended the Job.
     """
 
     namespace: str
@@ -118,12 +118,12 @@ class JobView:
 
 
 def controller_of(metadata: Mapping[str, Any]) -> str:
-    """Return the uid of the object that an object is deleted with, empty if there is none."""
+    """Return the uid of an object's controlling owner; empty if there is none."""
     return next((each["uid"] for each in metadata.get("ownerReferences") or () if each.get("controller")), "")
 
 
 def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
-    """Reduce a pod; of an `is_private` one's termination message, which may name patients, keep only a reason code."""
+    """Return a pod's view. With `is_private`, keep only the reason of a termination message: it may name patients."""
     metadata, status = item["metadata"], item.get("status") or {}
     labels = metadata.get("labels") or {}
     return PodView(
@@ -377,7 +377,10 @@ def restricted_pod(
 
 
 def failure_policy(final: Mapping[str, int], *others: int) -> dict[str, Any]:
-    """Return a podFailurePolicy: exit codes by container, and `others`, fail the Job; disruptions do not count."""
+    """Return a podFailurePolicy that ignores disruptions, and fails the Job at once on certain exit codes.
+
+    `final` gives one such code for each container, and `others` apply to all of these containers.
+    """
     return {
         "rules": [
             *(

@@ -63,7 +63,7 @@ class CustomResource:
     """A custom resource.
 
     Attributes:
-        rules: CEL rules by message, by field path; "" is the whole resource.
+        rules: for each field path, the CEL rules by their error message; the path "" is the whole resource.
         columns: name and JSONPath of the columns of `kubectl get`.
         wide: more columns for `-o wide`.
         undefaulted: paths of fields in which the API server must not fill in defaults.
@@ -93,7 +93,7 @@ def _one_of(*fields: str) -> dict[str, str]:
 
 
 def _overlaps(path: str, others: tuple[str, ...]) -> bool:
-    """Return whether a field is one of the others, lies in one, or contains one."""
+    """Return whether the field `path` equals, lies within, or contains one of the paths in `others`."""
     return any(f"{path}.".startswith(f"{other}.") or other.startswith(f"{path}.") for other in others)
 
 
@@ -103,7 +103,7 @@ def _is_section(schema: Schema) -> bool:
 
 
 def _remove_defaults(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> None:
-    """Move the defaults of these fields into their descriptions; a section's default becomes the empty one."""
+    """Move the defaults of the `undefaulted` fields into their descriptions; a section's default becomes `{}`."""
     if not _overlaps(path, undefaulted):
         return
     if _is_section(schema):

@@ -20,7 +20,7 @@ OPERATOR = "fedward.io/operator"
 """The value of `managedBy` that means this operator."""
 
 FINALIZER = "fedward.io/site-jobs"
-"""On FederatedJobs that the first release started."""
+"""The finalizer that the first release put on FederatedJobs."""
 
 IGNORED = ("spec.resources.gpu.resource",)
 """Fields without an effect, which may disappear from an immutable spec."""

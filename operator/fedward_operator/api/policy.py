@@ -39,7 +39,7 @@ Day = Literal["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"]
 MIG_RESOURCES = ("nvidia.com/gpu", "nvidia.com/gpu.shared")
 
 MOST_WITH_STATISTICS = 16
-"""With 512 labels each, more would fit neither the policy's status nor the heartbeat."""
+"""The most datasets with `share: statistics`. With 512 labels each, more would fit neither status nor heartbeat."""
 TOO_MANY_STATISTICS = f"at most {MOST_WITH_STATISTICS} datasets can have share: statistics"
 UNKNOWN_SAME_PATIENTS = "samePatientsAs must name a dataset of this policy"
 
@@ -115,7 +115,7 @@ class Privacy(Resource):
 
     @property
     def limits_only_single_jobs(self) -> bool:
-        """Whether the ε of each job's scores is limited, and their sum is not."""
+        """Whether the policy limits the ε of each job's scores, but not the sum over all jobs."""
         return self.evaluation is not None and self.evaluation.max_epsilon is not None and self.patient_budget is None
 
 
@@ -178,7 +178,7 @@ class Dataset(Resource):
 
     @property
     def ends(self) -> datetime | None:
-        """The first instant after its last day."""
+        """The first instant after the dataset's last day (`until`); None if it has no end."""
         if self.until is None or (last_day := date.fromisoformat(self.until)) == date.max:
             return None
         return datetime.combine(last_day + timedelta(days=1), time(), UTC)
@@ -187,7 +187,7 @@ class Dataset(Resource):
         return self.ends is not None and now >= self.ends
 
     def min_cases(self, of_policy: int) -> int:
-        """Return its own `privacy.minCases`, or else the policy's."""
+        """Return the dataset's own `privacy.minCases`, or else the policy's."""
         own = self.privacy.min_cases if self.privacy else None
         return of_policy if own is None else own
 
@@ -275,7 +275,7 @@ class StateVolume(Resource):
 
 
 def _smallest(budgets: Sequence[Budget | PatientBudget]) -> Budget | PatientBudget | None:
-    """Return a budget that keeps within each of these, which are of one kind."""
+    """Return a budget with the smallest ε and the smallest δ of `budgets`; None if there are none."""
     if not budgets:
         return None
     epsilon, delta = min(each.epsilon for each in budgets), min(each.delta for each in budgets)

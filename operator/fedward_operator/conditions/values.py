@@ -29,7 +29,7 @@ class Finding:
 def join(
     before: Iterable[Mapping[str, Any]], findings: Sequence[Finding], generation: int, now: datetime
 ) -> list[dict[str, Any]]:
-    """Return conditions; lastTransitionTime changes only with the status."""
+    """Turn findings into conditions. Each keeps its lastTransitionTime from `before` unless its status changed."""
     known = {each["type"]: each for each in before}
     joined = []
     for finding in findings:

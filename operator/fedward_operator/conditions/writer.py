@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 Object = Mapping[str, Any]
 _MAX_MESSAGE = 1024
 _SETTLE_S = 0.4
-"""How long a status waits for more changes."""
+"""How long the write of a status is delayed, to collect further changes."""
 _BUSY_S = 15.0
 _CHECK_AGAIN_S = 1.0
 
@@ -35,7 +35,7 @@ _EXPECTED = (
     reasons.QUEUED,
 )
 _IN_A_ROUND = (reasons.TRAINING, reasons.AGGREGATING)
-"""A job alternates between these in every round, which is not worth an Event."""
+"""The reasons between which a job alternates in every round. Such a change creates no Event."""
 
 
 def needs_event(before: Object | None, after: Object) -> bool:
@@ -50,7 +50,7 @@ def needs_event(before: Object | None, after: Object) -> bool:
 
 
 class StatusWriter:
-    """Writes the statuses of one kind, delayed so that several changes become one, and while others are reconciled."""
+    """Writes the statuses of one kind. It delays writes to merge changes, and while the controller is busy."""
 
     def __init__(
         self,
@@ -64,11 +64,11 @@ class StatusWriter:
         self._outdated_since: dict[str, float] = {}
 
     def is_busy(self) -> bool:
-        """Return whether other objects wait to be reconciled, so that writes that can wait should."""
+        """Return whether the controller has a backlog, so that writes that are not urgent should be delayed."""
         return self._is_busy()
 
     async def update(self, about: Object, before: Object, after: Object, *, at_once: bool = False) -> float | None:
-        """Write a status and its Events if they are due; else return after how many seconds they are.
+        """Write a changed status and its Events, or return the seconds for which the write is delayed.
 
         `about` has namespace, name and uid of the object. With `at_once` it does not wait for more changes.
         """

@@ -33,7 +33,7 @@ class Aggregators:
         federation: str,
         changed: Callable[[Key], None],
     ) -> None:
-        """Create it without connections; `changed` is called with a job's key when its aggregator reports progress."""
+        """Start without connections; `changed` is called with a job's key when its aggregator reports progress."""
         self._credentials, self._address, self._federation = credentials, address, federation
         self._changed = changed
         self._streams: dict[Key, tuple[tuple[str, int], asyncio.Task[None]]] = {}

@@ -36,7 +36,7 @@ class Record(Resource):
 
 
 def read_record(job: Object) -> Record | None:
-    """Return a job's record; None if it has none, or that of another job."""
+    """Return the backup record in a job's annotation; None if it is missing, invalid, or copied from another job."""
     text = (job["metadata"].get("annotations") or {}).get(naming.RECORD)
     try:
         record = Record.model_validate_json(text) if text else None
@@ -46,7 +46,7 @@ def read_record(job: Object) -> Record | None:
 
 
 def job_uid(job: Object) -> str:
-    """Return the uid by which plan, sites and ledgers know a job: that of its object before any restore."""
+    """Return a job's original uid, which its plan, sites and ledgers keep using after a restore from a backup."""
     if known := (job.get("status") or {}).get("jobUid"):
         return str(known)
     record = read_record(job)
@@ -54,7 +54,7 @@ def job_uid(job: Object) -> str:
 
 
 def record_of(job: Object, uid: str) -> str | None:
-    """Return the annotation for a job; None while it has no plan. It does not change from round to round."""
+    """Return a job's backup record as JSON; None while it has no plan. It does not change from round to round."""
     status = job["status"]
     if not status.get("planDigest"):
         return None

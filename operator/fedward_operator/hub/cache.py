@@ -1,4 +1,4 @@
-"""The hub's caches: each keeps of an object what the reconcilers read."""
+"""The hub's caches of Kubernetes objects, reduced to the fields that the reconcilers read."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class Heartbeat:
     """A site's Lease.
 
     Attributes:
-        renewed_at: by our own clock.
+        renewed_at: when the site last renewed the Lease, by the hub's clock.
         offer: what the site publishes; empty if that is invalid.
         announced_ca: fingerprint of the CA that the hub wrote there.
         statistics: the annotation with the statistics that it shares; read only when a plan is made.
@@ -139,8 +139,8 @@ class HubSiteJobView:
     Attributes:
         answered: the attempt that the site's status is about.
         admitted: the site would run the job.
-        position: in the site's queue.
-        turn: None if release 0.2 wrote the SiteJob.
+        position: the job's position in the site's queue.
+        turn: the hub's request to the site's queue; None if release 0.2 wrote the SiteJob.
     """
 
     namespace: str
@@ -170,7 +170,7 @@ class HubSiteJobView:
 
 @dataclass(frozen=True, slots=True)
 class ChildView:
-    """Another object of a job; `content` is what the operator restores if somebody changes it."""
+    """An object that a job owns, such as a Service. `content` is what the operator restores if it is changed."""
 
     uid: str
     job: Key
@@ -217,7 +217,10 @@ def view_signing_request(item: Mapping[str, Any]) -> SigningRequest:
 
 
 def view_heartbeat(item: Mapping[str, Any], now: datetime, *, is_first: bool = False) -> Heartbeat:
-    """Return a site's heartbeat, dated by our clock, except that the first one after a restart may be weeks old."""
+    """Return a site's heartbeat, dated `now`.
+
+    If it is the first since the operator started and is clearly older, it keeps the Lease's own time.
+    """
     annotations = item["metadata"].get("annotations") or {}
     sent = conditions.read_time((item.get("spec") or {}).get("renewTime")) if is_first else None
     if sent is not None and now - sent > _MAX_CLOCK_ERROR:
@@ -280,7 +283,7 @@ def view_secret(item: Mapping[str, Any]) -> ChildView:
 
 
 def service_content(spec: Mapping[str, Any]) -> object:
-    """Return what must not change of a Service."""
+    """Return a Service's selector and ports, which the operator restores if they change."""
     return spec.get("selector"), [(each["port"], each.get("targetPort")) for each in spec.get("ports") or ()]
 
 

@@ -30,10 +30,10 @@ def cautions(
 
     Args:
         given: the job's spec as camelCase JSON, before `model.auto` was replaced.
-        plan: what runs.
+        plan: the job's resolved plan.
         earlier: the model of `model.initial`; None if there is none, or nothing is known about it.
-        sites: the statistics of those that share them.
-        capabilities: those with which the plan was made.
+        sites: the statistics of the sites that share them.
+        capabilities: the sites' capabilities for which the plan was made.
     """
     warnings = contradictions(plan, earlier, capabilities) if earlier else []
     if sends_profiles(plan) and capabilities.rules_out(Capability.COARSE_PROFILE):

@@ -40,7 +40,7 @@ class HubAuthority:
 
     Attributes:
         ready: set once the CA is loaded; nothing can be issued before.
-        fingerprint: of all trusted CAs; empty until then.
+        fingerprint: the fingerprint of all trusted CAs; empty until the CA is loaded.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class HubAuthority:
         *,
         create: bool,
     ) -> None:
-        """Create it without a CA; `create`: create the Secret if it is missing, instead of waiting for it."""
+        """Start without a CA. With `create`, a missing Secret is created instead of awaited."""
         self.federation, self.ready = federation, asyncio.Event()
         self._client, self._namespace, self._secret, self._create = client, namespace, secret, create
         self._changed, self._now = changed, now
@@ -99,7 +99,7 @@ class HubAuthority:
             self._changed()
 
     def _manifest(self) -> Object:
-        """Return the Secret; one that was deleted while the operator runs comes back as it was."""
+        """Return the manifest of the CA's Secret: with the loaded CA, or with a new one if none is loaded."""
         authority = self._authority or Authority.create(self.federation, self._now())
         files = {"tls.crt": authority.ca_pem, "tls.key": authority.key_pem, "ca.crt": authority.trusted_pem}
         data = {name: base64.b64encode(content).decode() for name, content in files.items()}

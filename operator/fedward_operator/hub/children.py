@@ -13,7 +13,7 @@ from fedward_operator.kube.kinds import Kind
 PORT = 8443
 AGGREGATOR = "aggregator"
 TRACKER = "tracker"
-"""Components of a job's pods."""
+"""The values of the component label on a job's pods."""
 
 Manifest = dict[str, Any]
 
@@ -23,8 +23,8 @@ class Owner:
     """A FederatedJob that owns other objects.
 
     Attributes:
-        uid: in its plan and in labels.
-        restored_uid: of the object, if a restore from a backup has given it another.
+        uid: the job's original uid, as in its plan and in labels.
+        restored_uid: the object's new uid after a restore from a backup.
     """
 
     namespace: str

@@ -42,14 +42,14 @@ __all__ = [
 START_OVER = "To start over, delete the job and apply its original file"
 
 _MAX_RETRY_PLAN_S = 30.0
-"""What a plan needs, such as a ConfigMap, may be created later, usually at once."""
+"""The longest pause between tries to make a plan. An input, such as a ConfigMap, may be created after the job."""
 _RETRY_EXPIRY_S = 60.0
 _TRAINERS_END_S = 60.0
-"""After a job's end its trainers end by themselves. Those that missed it would try to connect for ever."""
+"""How long a completed job's trainers have to exit before they are stopped. One that missed the end never exits."""
 _MOST_MISSED_ATTEMPTS = 1000
-"""A site must not be able to use up a job's attempts with one report."""
+"""How far a site's report may raise a restored job's attempt, so that one report cannot use up all attempts."""
 _MAX_LOGGING_S = 25 * 3600
-"""An expired job stays until it is logged, but not longer than this."""
+"""The longest time for which an expired job is kept so that it can be logged to MLflow."""
 
 
 def decide(seen: Observed) -> Decision:
@@ -115,7 +115,7 @@ def _empty_volume(seen: Observed) -> Problem | None:
 
 
 def _ended(seen: Observed, job: JobView) -> Decision:
-    """Explain how the aggregator ended; its own words come first."""
+    """Return the decision for a job whose aggregator has ended; the aggregator's own reason takes precedence."""
     progress = seen.progress
     if job.complete:
         message = "every round is trained" if seen.rounds else "the model is evaluated"

@@ -10,13 +10,13 @@ from fedward_protocol.scores.known_metrics import Direction, direction_of
 
 
 def direction_for(metric: str, spec: FederatedJobSpec) -> Direction:
-    """Return the job's direction, or else that of a well-known metric."""
+    """Return whether to maximize or minimize `metric`: as the job states, or else as is usual for that metric."""
     known = None if _has_direction(spec) else direction_of(metric, spec.data.regions or ())
     return known or spec.evaluation.direction
 
 
 def training_of(spec: FederatedJobSpec) -> Training:
-    """Return the job's training, with its kind of scan profile, and the scaling of CT channels such as CTA."""
+    """Return the job's training settings, with the defaults of `coarseProfile` and `normalization` filled in."""
     # Older sites refuse a plan that has the field, even if it is false.
     training = spec.training.model_copy(update={"coarse_profile": _has_coarse_profile(spec) or None})
     default = default_normalization(spec.data.modalities)
@@ -35,7 +35,7 @@ def with_possible_profile(spec: FederatedJobSpec, capabilities: Capabilities) ->
 
 
 def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:
-    """Return a job's plan without the settings that `begun` lacks because its release did not derive them yet."""
+    """Return `plan` without the defaults that the release which made the earlier plan `begun` did not derive."""
     evaluation = plan.evaluation
     if not _has_direction(spec) and begun.evaluation.direction == spec.evaluation.direction:
         evaluation = evaluation.model_copy(update={"direction": spec.evaluation.direction})

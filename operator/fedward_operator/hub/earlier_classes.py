@@ -10,10 +10,10 @@ from fedward_protocol.plan import Plan
 
 
 def with_classes_of(job: FederatedJob, earlier: Plan) -> FederatedJob:
-    """Apply `inherit_targets` alone.
+    """Return the job with the targets and classes of the plan `earlier`, and no other inherited setting.
 
     Args:
-        job: before `model.auto` is replaced.
+        job: the job before `model.auto` is replaced.
         earlier: the plan of `model.initial`.
 
     Raises:

@@ -22,7 +22,7 @@ def site_verdict(progress: pb.SiteStatus | None, before: Mapping[str, Any]) -> M
 
 
 def labels_condition(sites: Sequence[Mapping[str, Any]]) -> Finding | None:
-    """Return the condition, or None before any site has a verdict. It is false only if every site was judged."""
+    """Return the condition LabelsDoubtful; None before any verdict. It is false only if every site was judged."""
     verdicts = {site["name"]: site["labelCheck"] for site in sites if "labelCheck" in site}
     if not verdicts:
         return None

@@ -34,13 +34,13 @@ class _Annotation(BaseModel):
 
 
 def write_losses(plan: Plan, image: str | None) -> str:
-    """Return the annotation for a plan; `image` is the researcher's, if the job names one."""
+    """Return a plan's privacy losses as an annotation; `image` is the job's own trainer image, if it has one."""
     is_foreign = plan.model.runs_foreign_code(image)
     return _Annotation(losses=tuple(_losses(plan, is_foreign=is_foreign))).model_dump_json()
 
 
 def read_losses(annotation: str) -> tuple[PlannedLoss, ...]:
-    """Read the annotation; nothing if it is damaged, or absent as before release 0.4."""
+    """Parse the privacy losses in an annotation; empty if it is damaged, or absent as before release 0.4."""
     try:
         losses = _Annotation.model_validate_json(annotation).losses
     except ValueError:

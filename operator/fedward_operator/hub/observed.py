@@ -21,7 +21,7 @@ Status = dict[str, Any]
 
 
 class Stage(Enum):
-    """Which of a job's objects exist."""
+    """The stage of a FederatedJob. Each value describes which of the job's Kubernetes objects exist."""
 
     UNPLANNED = "none"
     WAITING = "only the plan"
@@ -52,9 +52,9 @@ class PlanNotes:
     """What a job's status shows about its plan.
 
     Attributes:
-        choices: of `model.auto`.
-        warnings: about the sites' data when the plan was made; None if no site shared any statistics.
-        cautions: about the plan's settings.
+        choices: the settings that `model.auto` chose.
+        warnings: the warnings about the sites' data when the plan was made; None if no site shared statistics.
+        cautions: the warnings about the plan's settings.
     """
 
     rounds: int
@@ -71,10 +71,10 @@ class Observed:
         sites: the sites in the plan; None while there is no plan.
         unplanned: why there is no plan.
         aggregator, pods: the aggregator's Job of the current attempt, and its pods.
-        not_created: why Kubernetes could not create a pod of it.
-        progress: as the aggregator reports it.
+        not_created: why Kubernetes could not create the aggregator's pod.
+        progress: the job's status as the aggregator reports it.
         refused: why the last write failed.
-        new_notes: about a plan that the status does not have yet.
+        new_notes: the notes about a new plan, until the status has them.
     """
 
     spec: FederatedJobSpec

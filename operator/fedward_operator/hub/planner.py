@@ -53,7 +53,7 @@ class PlanReference:
     Attributes:
         text: the plan as JSON; None if it was not read.
         lost: why the ConfigMap cannot be restored.
-        notes: what the status shows about it; None once the status has that.
+        notes: what the job's status should show about the plan; None once it does.
     """
 
     sites: tuple[str, ...]
@@ -129,7 +129,7 @@ class Planner:
         self._stored[owner.key] = stored["metadata"]["uid"], _digest(files["plan.json"])
 
     async def _restore(self, owner: Owner, spec: FederatedJobSpec, known: PlanReference) -> PlanReference:
-        """Store a deleted plan again, but only with the bytes that it had."""
+        """Recreate the deleted ConfigMap of a plan, or mark the plan as lost if its exact bytes cannot be recovered."""
         text = await self._copy_in_site_jobs(owner, known.digest)
         if text is None:
             made = await self._make(owner, spec.model_copy(update={"sites": SiteSelection(names=known.sites)}))

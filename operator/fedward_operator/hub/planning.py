@@ -38,12 +38,12 @@ from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.privacy import score_noise, shared_noise
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
-"""At a hospital the plan and the job token share a Secret."""
+"""The size limit of a plan. It leaves room for the job token, which shares a Secret with it at a hospital."""
 _MAX_SITE_JOB_NBYTES = 1_400_000
-"""etcd accepts 1.5 MiB. A SiteJob is stored as JSON, which escapes the quotes and line breaks of the plan again."""
+"""The size limit of a plan once it is escaped as a JSON string in a SiteJob; etcd accepts 1.5 MiB."""
 _MAX_SITES = 256
 _MAX_SECURE_SITES = 128
-"""Each gateway receives a share of every site for every site, in a gRPC message of at most 4 MiB."""
+"""The most sites with secure aggregation: the secret shares of all pairs must fit a gRPC message of 4 MiB."""
 _USE_AN_IMAGE = "put the code into an image and name it in spec.image, by digest"
 
 FieldPath = tuple[str | int, ...]
@@ -107,10 +107,10 @@ def configured(
 
     Args:
         job: the job as the user wrote it: every field that is set wins, also one that equals its default.
-        statistics: of the job's data set, by site.
+        statistics: the statistics of the job's data set, by site.
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
-        versions: of all sites of the job, also external ones; empty text for one that has not reported any.
-        obstacles: what else keeps the job from a capability, besides these versions and its own image.
+        versions: the Fedward versions of the job's sites, external ones included; "" where none was reported.
+        obstacles: further reasons why a capability is unavailable, besides the versions and the job's image.
         has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether `model.initial`, of which nothing else is known, has the tensors of a ResNetUNet.
         earlier: the model of `model.initial`, if it is known.
@@ -165,7 +165,7 @@ def check_external_sites(spec: FederatedJobSpec, trained_by: Collection[str]) ->
 
 
 def capabilities_of(spec: FederatedJobSpec, versions: Iterable[str] = ()) -> Capabilities:
-    """Return what a job can count on at sites of these versions. Without versions, the sites are of this release."""
+    """Return the capabilities that sites of these versions have for a job; without versions, those of this release."""
     return Capabilities.of_sites(versions, has_own_image=spec.image is not None)
 
 

@@ -29,7 +29,7 @@ class Standing:
     """A job's standing in the queues of its sites.
 
     Attributes:
-        turns: by site.
+        turns: the job's turn at each site, by the site's name.
         stalled_since: since when a released job has too few trainers to advance.
         waits_for: what keeps the job from advancing, if that is admission, a slot or a repair.
         position: its worst place in a site's queue, if it waits for a slot.
@@ -44,7 +44,7 @@ class Standing:
 
 
 def standing_of(seen: Observed) -> Standing:
-    """Return the standing of a job that runs."""
+    """Return a running job's turn at each site, and what it is waiting for."""
     sites = seen.sites or ()
     training = training_sites(sites, seen.spec.evaluation)
     quorum = quorum_of(seen.spec.rounds, len(training))
@@ -91,7 +91,7 @@ def _has_failed(seen: Observed, site: str) -> bool:
 
 
 def _is_replaceable(seen: Observed, site: str) -> bool:
-    """Return whether a site asks about a trainer on an unreachable node, and that trainer is not connected."""
+    """Return whether a site reports its trainer's node as unreachable, and that trainer is not connected."""
     part = seen.site_jobs.get(site)
     if part is None or part.state != reasons.NODE_UNREACHABLE or seen.progress is None:
         return False
@@ -99,7 +99,7 @@ def _is_replaceable(seen: Observed, site: str) -> bool:
 
 
 def _serves(seen: Observed) -> bool:
-    """Return whether the aggregator can use trainers."""
+    """Return whether a pod of the aggregator is ready."""
     return any(pod.ready for pod in seen.pods)
 
 
@@ -109,7 +109,10 @@ def _is_ending(seen: Observed) -> bool:
 
 
 def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> datetime | None:
-    """Return since when no quorum trains, or would if the job asked for its slots."""
+    """Return since when the job has had too few ready trainers to advance; None if it is not stalled.
+
+    A site that has only yielded the job's slot counts as ready.
+    """
     before = conditions.read_time(seen.status.get("stalledSince"))
     if not _serves(seen):
         return before or seen.now

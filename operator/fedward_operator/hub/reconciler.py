@@ -146,7 +146,7 @@ class HubReconciler:
         _log.info("a restored job continues", extra={"job": "/".join(owner.key), "attempt": status["attempt"]})
 
     async def _adopt_children(self, owner: Owner) -> None:
-        """Own a restored job's objects again, so that they are deleted with it."""
+        """Set the owner references of a restored job's objects, so that they are deleted with it."""
         caches, aggregator = self._caches, naming.aggregator(owner.name)
         for kind, cache, name in (
             (kinds.CONFIG_MAP, caches.plans, naming.plan(owner.name)),
@@ -293,7 +293,7 @@ class HubReconciler:
         *,
         suspend: bool,
     ) -> list[Coroutine[Any, Any, object]]:
-        """Return the writes for the SiteJobs of these sites, each with its attempt."""
+        """Return coroutines that apply the SiteJob of each site in `attempts`, with that site's attempt."""
         plan_text = (await self._planner.text(owner, plan) if attempts else "", plan.digest)
         manifests = (
             resources.site_job(
@@ -312,7 +312,7 @@ class HubReconciler:
         return [self._client.apply(kinds.SITE_JOB, manifest) for manifest in manifests]
 
     def _gpus(self, owner: Owner, spec: FederatedJobSpec, site: str) -> int | None:
-        """Return a site's GPUs. They are chosen once, because the hospital approves them."""
+        """Return the number of GPUs to request at a site. It is chosen once, because the hospital approves it."""
         namespace = naming.site_namespace(site)
         found = self._caches.site_jobs.get((namespace, naming.site_job(owner.name, owner.namespace)))
         if found is not None and found.owner == owner.uid:
@@ -367,7 +367,7 @@ class HubReconciler:
             await self._client.patch(kinds.FEDERATED_JOB, metadata["namespace"], metadata["name"], changes)
 
     async def _delete_site_jobs(self, key: Key, uid: str | None) -> None:
-        """Delete the SiteJobs of all jobs of this name except one, or of all."""
+        """Delete the SiteJobs of all jobs named `key`, except those of the job with `uid`."""
         # They are in other namespaces, where garbage collection cannot follow. No finalizer, because it would block the
         # deletion of jobs after the hub is uninstalled.
         found = [each for each in self._caches.site_jobs.of(key) if each.owner != uid and not each.deleting]

@@ -19,7 +19,7 @@ from fedward_protocol.label_check.verdicts import SUSPECT
 from fedward_protocol.scores.known_metrics import direction_of
 
 _MOST_METRICS = 6000
-"""Series of jobs' and their sites' metrics in one scrape. The others are only in the jobs' status."""
+"""The most series of job and site scores in one scrape. Further scores are only in the jobs' status."""
 _CACHED_SPECS = 2048
 
 Sample = tuple[str, tuple[str, ...], float]
@@ -41,7 +41,7 @@ class Results:
         self._room = _MOST_METRICS
 
     def samples(self, view: FederatedJobView, job: Mapping[str, Any]) -> Iterator[Sample]:
-        """Yield those of a job, which is `view.read()`."""
+        """Yield the samples for a job's scores and privacy loss; `job` is the result of `view.read()`."""
         key, status = view.key, job["status"]
         plan = self._caches.plans.get((key[0], naming.plan(key[1])))
         if plan is not None and plan.owner == view.uid:
@@ -83,7 +83,7 @@ def _metric_samples(key: tuple[str, str], status: Mapping[str, Any], selection: 
 
 
 def _selection_of(job: Mapping[str, Any]) -> _Selection | None:
-    """Return None if the job has no scores yet, or an invalid spec."""
+    """Return how a job selects its best model; None if it has no scores yet, or an invalid spec."""
     status = job["status"]
     if "metrics" not in status and "score" not in status:
         return None
@@ -92,7 +92,7 @@ def _selection_of(job: Mapping[str, Any]) -> _Selection | None:
 
 @lru_cache(_CACHED_SPECS)
 def _read_selection(text: str, task: str | None) -> _Selection | None:
-    """Read it from a spec; without the cache, a scrape of many jobs would take seconds."""
+    """Read how a job selects its best model from its spec's JSON. Uncached, a scrape of many jobs takes seconds."""
     try:
         spec = with_inherited_task(FederatedJobSpec.model_validate(json.loads(text)), task)
     except ValidationError:

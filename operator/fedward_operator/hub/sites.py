@@ -49,7 +49,7 @@ class FederatedSiteReconciler:
         availability_changed: Callable[[], None],
         now: Callable[[], datetime],
     ) -> None:
-        """Create a reconciler; `availability_changed` follows a change of connection, revocation or statistics."""
+        """`availability_changed` is called when a site's connection, revocation or statistics change."""
         self._client, self._caches, self._authority, self._now = client, caches, authority, now
         self._availability_changed = availability_changed
         self._available: dict[str, tuple[bool, bool, str]] = {}

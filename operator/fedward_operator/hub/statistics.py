@@ -29,7 +29,7 @@ class SharedData:
     remedies: dict[str, str] = field(default_factory=dict)
 
     def missing(self) -> Problem | None:
-        """Return why an automatic job has to wait."""
+        """Return which sites' statistics a job with `model.auto` waits for, with remedies; None if none are missing."""
         if not self.remedies:
             return None
         sites_by_remedy: dict[str, list[str]] = {}
@@ -70,7 +70,7 @@ def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> Sha
 
 
 def _published(dataset: str, heartbeat: Heartbeat | None) -> PublishedDataset | str:
-    """Return a site's entry with statistics, or the remedy."""
+    """Return the statistics that a site publishes for a data set or, if there are none, a text on how to get them."""
     opt_in = f'set share: statistics for the dataset "{dataset}" in the SitePolicy'
     if heartbeat is None:
         return f"connect the site, and {opt_in}"

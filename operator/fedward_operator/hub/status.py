@@ -144,7 +144,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
 
 
 def inherited_task(choices: Sequence[Mapping[str, str]]) -> str | None:
-    """Return the task that a job's choices show: it may have taken its task or its targets from `model.initial`."""
+    """Return the task that a job inherited from `model.initial`, according to its recorded choices; or None."""
     chosen = {choice["field"]: choice["value"] for choice in choices}
     implied = task_of_job(None, has_targets=True).name if "data.targets" in chosen else None
     return chosen.get("model.task", implied)
@@ -158,7 +158,7 @@ def with_inherited_task(spec: FederatedJobSpec, task: str | None) -> FederatedJo
 
 
 def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dict[str, float]:
-    """Round the metrics that fit a status: the job's own first, and overall ones before those of a region."""
+    """Return the `most` important finite metrics, rounded: the selecting one first, then overall ones, then regions."""
     score = evaluation_of(spec).metric
     # Finite sums can add up to infinity, which a status cannot hold.
     names = [name for name, mean in means.items() if math.isfinite(mean)]

@@ -13,7 +13,7 @@ from fedward_protocol.plan.applicability import misplaced_fields
 
 
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
-    """Check an explicit job against its task."""
+    """Yield the settings that do not fit the job's task, once `model.auto` has been replaced."""
     for field, text in _conflicts(spec):
         yield ("spec", *field.split(".")), text
 

@@ -35,7 +35,7 @@ def network_policy(owner: Owner, settings: HubSettings) -> Manifest:
 
 
 def tracker_job(owner: Owner, spec: FederatedJobSpec, ended: Manifest, settings: HubSettings) -> Manifest:
-    """Return the Job that logs a job; `ended` says how that ended, as `fedward_cli.tracking --status` reads it."""
+    """Return the Kubernetes Job that logs a FederatedJob to MLflow; `ended` is the outcome, passed as `--status`."""
     assert spec.tracking is not None
     head = child_manifest(kinds.JOB, owner, naming.tracker(owner.name))
     labels = pod_labels(owner, TRACKER, ended["attempt"])

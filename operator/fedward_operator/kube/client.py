@@ -269,7 +269,10 @@ class Client:
 
 
 async def _until_silent(lines: aiohttp.StreamReader) -> AsyncIterator[bytes]:
-    """End a silent watch without an error. It may be a quiet one or a dead connection; the next request shows which."""
+    """Yield the lines of a watch, and end without an error when reading times out.
+
+    The watch may be quiet or the connection dead; the next request shows which.
+    """
     with suppress(aiohttp.SocketTimeoutError):
         async for line in lines:
             yield line

@@ -57,7 +57,7 @@ class WorkQueue(Generic[K]):
             self._filled.set()
 
     def add_after(self, key: K, seconds: float) -> None:
-        """Add a key later, unless it is due earlier."""
+        """Add a key after `seconds`, unless it is already scheduled for an earlier time."""
         loop = asyncio.get_running_loop()
         due = loop.time() + max(seconds, 0.0)
         timer = self._timers.get(key)
@@ -104,7 +104,7 @@ class Controller(Generic[K]):
         timed: Callable[[str, float], None] = lambda *_: None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Create a controller; after a reconciliation `count` gets kind and result, and `timed` kind and seconds."""
+        """After each reconciliation, `count(kind, result)` and `timed(kind, seconds)` are called."""
         self.kind, self.queue = kind, WorkQueue[K](clock)
         self._count, self._workers = count, workers
         self._timed = timed
@@ -161,7 +161,7 @@ class Manager:
     Attributes:
         client: connects to the cluster that the operator runs in.
         stopped: set when everything has ended; `failure` says why, unless `stop` was called.
-        own_informers: those that Kopf feeds, by the plural of their kind.
+        own_informers: the informers that Kopf feeds, by the plural of their kind.
     """
 
     def __init__(self, client: Client, election: LeaderElection, restarted: CountRestart = lambda *_: None) -> None:

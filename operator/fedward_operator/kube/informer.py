@@ -25,7 +25,7 @@ CountRestart = Callable[[str, str], None]
 
 _BACKOFF = Backoff(first=0.25, cap=15.0)
 _QUIET_S = 30.0
-"""A watch that lasts this long works, also without events: the API server sends no bookmarks for some kinds."""
+"""A watch that lasts this long counts as healthy even without events: some kinds get no bookmarks."""
 
 
 def key_of(item: Object) -> Key:
@@ -41,7 +41,11 @@ class Cache(Generic[View]):
         changed: Callable[[Key, View], None],
         belongs_to: Callable[[View], Hashable] = lambda _: None,
     ) -> None:
-        """Create an empty cache; `changed` is called for new, different and deleted objects, `of` finds an owner's."""
+        """Create an empty cache.
+
+        `changed` is called for each new, changed or deleted object. `belongs_to` returns the owner under which the
+        method `of` finds a view.
+        """
         self._view, self._changed, self._belongs_to = view, changed, belongs_to
         self._views: dict[Key, View] = {}
         self._versions: dict[Key, int] = {}
@@ -63,11 +67,14 @@ class Cache(Generic[View]):
         return [self._views[key] for key in sorted(self._index.get(owner, ()))]
 
     def versions(self) -> dict[Key, int]:
-        """Return the known versions. A list that begins now is newer than these, even if its numbers are lower."""
+        """Return each object's resource version. A listing that starts now overrides these, even with lower numbers."""
         return dict(self._versions)
 
     def put(self, item: Object, outdated: Mapping[Key, int] | None = None) -> None:
-        """Store an object, unless a newer version is known; `outdated` are the versions from before its list."""
+        """Store an object, unless a newer version is cached.
+
+        `outdated` is the result of `versions` from before a listing. Those versions never count as newer.
+        """
         key, version = key_of(item), int(item["metadata"]["resourceVersion"])
         known = self._versions.get(key, -1)
         if known == version or (known > version and known != (outdated or {}).get(key)):
@@ -85,7 +92,7 @@ class Cache(Generic[View]):
         self._changed(key, view)
 
     def drop(self, key: Key, version: int | None = None) -> None:
-        """Remove an object; `version` is that of its deletion, if a list may still contain it."""
+        """Remove an object. Pass the `version` of its deletion to keep an older listing from adding it again."""
         view = self._remove(key)
         if version is not None:
             self._versions[key] = version
@@ -93,7 +100,7 @@ class Cache(Generic[View]):
             self._changed(key, view)
 
     def keep_only(self, keys: Iterable[Key], version: int, outdated: Mapping[Key, int] | None = None) -> None:
-        """Remove what is missing in a list of this version, except newer objects."""
+        """Remove the objects that are not among the `keys` of a listing, unless they are newer than its `version`."""
         for key in self._versions.keys() - set(keys):
             if self._versions[key] <= version or self._versions[key] == (outdated or {}).get(key):
                 self.drop(key)
@@ -122,7 +129,7 @@ class Informer:
         resync_s: float | None = None,
         restarted: CountRestart = lambda *_: None,
     ) -> None:
-        """Create an informer; with `resync_s` it only lists, that often, because Kopf watches."""
+        """Create an informer. With `resync_s` it lists at that interval and does not watch, because Kopf does."""
         self.kind, self.cache, self.synced = kind, cache, asyncio.Event()
         self._client, self._namespace, self._selector = client, namespace, selector or {}
         self._resync_s, self._failures = resync_s, 0

@@ -241,7 +241,7 @@ def approval_digest(job: SiteJobSpec) -> str:
 
 
 def find_approval(job: SiteJobView, spec: SiteJobSpec, now: datetime | None = None) -> Approval | None:
-    """Return who approved the job as it is.
+    """Return the approval of the job's current spec; None if there is none.
 
     An approval takes effect once it is in the job's status, so that the audit log has the same time. Before that, it is
     returned only if `now` is given.
@@ -285,7 +285,7 @@ def gpu_resource(gpus: GpuAllocation) -> str:
 
 _DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 _DAYS_AHEAD = 16
-"""Two weeks: a weekly window can be skipped once, when clocks go forward."""
+"""How many days are searched for the next window. A weekly window can be skipped once, when clocks go forward."""
 
 
 def next_opening(schedule: Schedule, now: datetime) -> datetime | None:

@@ -55,7 +55,7 @@ class AuditTrail:
     A decision takes effect at once, also while the gateway is down. Statistics leave only once they are recorded.
 
     Args:
-        send: None for an operator that is started without --audit-log, as in 0.2; it records nothing.
+        send: sends an event to the gateway. None, for an operator without --audit-log, records nothing.
         now: the clock.
     """
 
@@ -99,7 +99,9 @@ class AuditTrail:
             self._add(self._queued_retention)
 
     def released(self, shared: Mapping[str, SharedDataset]) -> dict[str, SharedDataset]:
-        """Return what is in the audit log of the datasets, else only their names, and queue the rest.
+        """Return the datasets as the hub may receive them: in full once audited, and until then only by name.
+
+        Content that is not in the audit log yet is queued for it.
 
         The hub receives the same again with every heartbeat, so it is recorded when it changes, and once a day.
         """
@@ -210,7 +212,7 @@ def _about(job: SiteJobView) -> dict[str, JsonValue]:
 
 
 def _statement(plan: str) -> Iterator[tuple[str, str]]:
-    """Yield the researcher's statement, also of a plan that this release cannot run."""
+    """Yield the name and text of each field of a plan's `study`, even if this release cannot run the plan."""
     try:
         study = json.loads(plan).get("study") or {}
         texts = {name: study.get(name) for name in map(to_camel, Study.model_fields)}

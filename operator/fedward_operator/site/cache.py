@@ -1,4 +1,4 @@
-"""Settings of the site role, and its caches: each keeps of an object what the reconcilers read."""
+"""Settings of the site role, and its caches of objects, reduced to the fields that the reconcilers read."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class SiteSettings:
     storage_class: str | None = None
     audit_log: str | None = None
     cohort_key: bytes = field(default=b"", repr=False)
-    """No option: the operator reads it from its Secret."""
+    """The key of the site's pseudonyms. It comes from a Secret, not from the command line."""
     accept_network_policy: Sequence[str] = ()
 
 

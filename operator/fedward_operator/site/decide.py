@@ -54,7 +54,7 @@ class ObservedSiteJob:
         trainer: Job of the current attempt.
         not_created: why Kubernetes created no pod for it.
         refused: why the API server refused an object.
-        place: where it stands if it is not selected.
+        place: the job's place in the queue, if it is not selected.
         stranded: the remedy for a pod that does not stop.
         may_replace: another trainer can safely run although such a pod exists.
     """
@@ -184,7 +184,7 @@ def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJo
 
 
 def _replace(job: JobView, now: datetime) -> SiteJobDecision:
-    """Replace a Job whose retries its node used up, at most once a minute."""
+    """Decide to replace a Job whose retries were used up by failures of its node, at most once a minute."""
     why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or did not admit it; a new trainer follows")
     left_s = ((conditions.read_time(job.created) or now) + _REPLACE_AFTER - now).total_seconds()
     return SiteJobDecision(SiteJobStage.WAITING, why, max(left_s, 1.0), replaces_trainer=left_s <= 0)

@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 _REPEAT, _RETRY = timedelta(days=1), timedelta(hours=1)
 _STARTS_WITHIN = timedelta(minutes=5)
 _REPORT_WITHIN = timedelta(seconds=30)
-"""The end of a Job may be known before that of its pod."""
+"""How long to wait for a report after an inspection's Job has ended: the pod's status may arrive later."""
 
 _IN_PROGRESS = (reasons.WAITING, reasons.INSPECTING)
 
@@ -45,7 +45,7 @@ class ObservedDatasets:
     Attributes:
         inspect: the policy's annotation `fedward.io/inspect`.
         before: the last results by dataset.
-        pods, not_created: by the uid of the Job.
+        pods, not_created: each Job's pods, and why one could not be created, by the Job's uid.
         in_use: datasets of running trainers.
         is_isolated: no network policy opens inspections without the hospital's consent.
     """
@@ -81,7 +81,7 @@ class _Step:
 
 
 def basis_of(dataset: Dataset, inspect: str, min_cases: int = 0) -> str:
-    """Return a digest of what an inspection is about; a new one is due when it changes."""
+    """Return a digest of an inspection's inputs; a new inspection is due when it changes."""
     volume = dataset.volume.model_dump(mode="json")
     content = [dataset.name, volume, dataset.format, inspect, *dataset.supplemental_groups]
     if dataset.share == "statistics":
@@ -195,7 +195,7 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
 
 
 def _in_progress(before: InspectedDataset, reason: str) -> InspectedDataset:
-    """Keep the last counts until there are new ones."""
+    """Return the result to show during an inspection: the last counts, or `reason` if there are none yet."""
     return before.model_copy(update={"reason": reason if before.cases is None else None, "message": None})
 
 
@@ -322,7 +322,7 @@ class PolicyReconciler:
         return {name: each.cases for name, each in results.items() if each.cases is not None}
 
     def shared(self, spec: SitePolicySpec | None) -> dict[str, SharedDataset]:
-        """Return what the hub may receive under the policy in force, whose status may still be the previous one's."""
+        """Return what the hub may receive about each dataset under `spec`, ignoring inspections of earlier settings."""
         if spec is None:
             return {}
         (policy,) = self._caches.policies.values()

@@ -1,4 +1,4 @@
-"""Find the NetworkPolicies that open pods with patient data. Nothing here reads or writes anything.
+"""Find the NetworkPolicies that break the isolation of ("open") pods with patient data. This module does no I/O.
 
 Network policies add up: a pod may use every connection that any policy allows. So the operator's own policies isolate
 a trainer only while no other one allows more. Ingress counts too, because data flow both ways over a connection.
@@ -26,7 +26,7 @@ INSPECTION = "inspection"
 _DIRECTIONS = ("egress", "ingress")
 _VARYING_PREFIXES = ("fedward.io/", "batch.kubernetes.io/", "kueue.x-k8s.io/", "topology.kubernetes.io/")
 _VARYING_NAMES = ("job-name", "controller-uid")
-"""Labels with these prefixes or names differ from pod to pod, so any requirement on them may hold for the next one."""
+"""Labels that differ from pod to pod, like those with `_VARYING_PREFIXES`: any selector on them may match a new pod."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class NetworkPolicyView:
     """A NetworkPolicy.
 
     Attributes:
-        digest: of its selector and rules.
+        digest: the digest of the policy's selector and rules.
         rules: what it allows, for each direction that it restricts.
     """
 
@@ -67,7 +67,7 @@ class Opening:
 
     Attributes:
         has_changed: the hospital has accepted a policy of this name with other rules.
-        is_foreseen: it selects planned pods, and not just a pod that had other labels than those.
+        is_foreseen: the policy selects pods with the operator's own labels, not only a relabelled pod.
     """
 
     policy: NetworkPolicyView
@@ -89,7 +89,7 @@ class Opening:
 
 @dataclass(frozen=True, slots=True)
 class Isolation:
-    """What a site allows its pods with patient data.
+    """The network access that a site allows its pods with patient data.
 
     Attributes:
         gateway: host and port at which trainers reach the gateway.
@@ -109,7 +109,7 @@ class Isolation:
         return [DataPod(trainer, is_planned=True), DataPod(inspection, is_planned=True)]
 
     def openings(self, policies: Iterable[NetworkPolicyView], pods: Sequence[DataPod]) -> list[Opening]:
-        """Return the policies that open any of the pods. No name or label exempts one, not even the chart's."""
+        """Return the policies that allow any of the pods extra traffic. No policy is exempt, not even the chart's."""
         found = []
         accepted_names = {reference.partition("@")[0] for reference in self.accepted}
         for policy in sorted(policies, key=lambda each: each.name):
@@ -129,7 +129,7 @@ class Isolation:
         return found
 
     def exposes(self, policies: Sequence[NetworkPolicyView], pod: DataPod) -> bool:
-        """Return whether a pod is open without the hospital's consent: by a policy, or because none restricts it."""
+        """Return whether a pod is not isolated: an unaccepted policy allows it traffic, or no policy restricts it."""
         restricted = {way for policy in policies if _selects(policy.selector, pod) for way in policy.rules}
         return restricted != set(_DIRECTIONS) or bool(objection(self.openings(policies, [pod])))
 

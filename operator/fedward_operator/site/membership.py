@@ -83,7 +83,7 @@ class SecretStore:
 
 
 async def signing_key(secrets: SecretStore) -> Ed25519PrivateKey:
-    """Return the key that signs job tokens; create it first, and publish its public key for the gateway.
+    """Return the key that signs job tokens, created if missing, and publish its public key for the gateway.
 
     Raises:
         ValueError: the Secret contains something else.
@@ -100,7 +100,7 @@ async def signing_key(secrets: SecretStore) -> Ed25519PrivateKey:
 
 
 async def cohort_key(secrets: SecretStore) -> bytes:
-    """Return the key of the pseudonyms in cohorts; create it first. Trainers get it, and the gateway does not.
+    """Return the key of the cohorts' pseudonyms, created if missing. Trainers get it, and the gateway does not.
 
     Raises:
         ValueError: the Secret contains something else.
@@ -124,9 +124,9 @@ class Membership:
 
     Attributes:
         hub: client that authenticates with the current token.
-        joined: set once there is one.
+        joined: set once the site has a token.
         condition: whether the hub accepts the site, for the SitePolicy's status.
-        certificate_expires: None before the site has joined.
+        certificate_expires: when the site's certificate expires; None before the site has joined.
     """
 
     def __init__(
@@ -187,10 +187,10 @@ class Membership:
             self._renew_now.clear()
 
     async def renew(self) -> float:
-        """Renew what is due, or join with the invitation; return the seconds until the next renewal.
+        """Renew certificate and token if due, or join by invitation; return the seconds until the next renewal.
 
         Raises:
-            ApiError, UnavailableError: of the hub's or the hospital's API server.
+            ApiError, UnavailableError: a call to the hub's or the hospital's API server failed.
             NotAdmittedError: there is no valid token and no invitation, or the hub denies the request.
             ValueError: a stored token or certificate is invalid.
         """

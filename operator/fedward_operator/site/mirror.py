@@ -61,7 +61,7 @@ def _message_for_hub(condition: Mapping[str, Any], verdict: Mapping[str, Any]) -
 
 
 def _is_copy_of(source: SiteJobView, copy: SiteJobView) -> bool:
-    """Return whether both are one request. A restored hub's SiteJob has a new uid, and must keep its approval."""
+    """Return whether `copy` mirrors the hub's SiteJob `source`, even if a restore has changed the source's uid."""
     if source.uid == copy.hub_uid:
         return True
     names = (source.spec.keys() | copy.spec.keys()) - set(MUTABLE_OF_SITE_JOB)

@@ -29,7 +29,10 @@ _RESTORE_EVERY_S = 60.0
 _RESTORE_PAUSE_S = 1.0
 """Limits the rate of writes if another controller keeps changing the policies."""
 _GRACE_S = 1
-"""An exposed trainer gets no time for a checkpoint. With 0, its pod would vanish before its processes have ended."""
+"""The grace period of a pod that is not isolated: too short for a checkpoint.
+
+With 0, the pod would vanish before its processes have ended.
+"""
 
 
 class NotIsolatedError(Exception):
@@ -99,7 +102,7 @@ class IsolationGuard:
         return [pod for pod in running if self._isolation.exposes(policies, DataPod(pod.labels))]
 
     def _remember_labels(self, pod: DataPod, policies: Sequence[NetworkPolicyView], *, is_deleting: bool) -> None:
-        """Keep unforeseen labels that open a pod: a webhook would give them to each of its successors too."""
+        """Remember a pod whose unexpected labels break its isolation: a webhook would label its successors alike."""
         if is_deleting or self._objection(pod.component, policies):
             return
         if objection(self._isolation.openings(policies, [pod])):

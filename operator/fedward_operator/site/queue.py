@@ -16,7 +16,10 @@ from fedward_operator.api.turn import Demand, Turn
 _PATIENCE = timedelta(minutes=3)
 """How long a trainer that has a problem keeps its slot from other jobs."""
 _PATIENCE_STARTING = timedelta(minutes=15)
-"""The same without a known problem: pulling a large image takes long, and a failing mount looks the same."""
+"""How long a starting trainer without a known problem keeps its slot.
+
+Pulling a large image takes long, and a failing mount looks the same.
+"""
 _LEVELS = {Demand.FINISHING: 0, Demand.NEEDED: 1, Demand.STANDBY: 2}
 
 
@@ -25,8 +28,8 @@ class Candidate:
     """A job that the policy admits, and that has not ended.
 
     Attributes:
-        turn: None with a hub of 0.2.
-        status: of its SiteJob, for the current attempt.
+        turn: the hub's request to the site's queue; None with a hub of 0.2.
+        status: the SiteJob's status for the current attempt.
     """
 
     name: str
@@ -38,7 +41,7 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a job stands at the hospital.
+    """A job's place in the hospital's queue.
 
     Attributes:
         reason: why it has no slot; None if it has one.

@@ -166,7 +166,7 @@ class SiteJobReconciler:
         await self._writer.write(about, job.status, status)
 
     def _deadlines_s(self, name: str, status: Mapping[str, Any]) -> list[float]:
-        """Return the seconds until a job stops holding a slot although no object changes."""
+        """Return the seconds until each timeout that frees a job's slot: of a stalled trainer, or of a stranded pod."""
         now = self._now()
         left_s = [patience_left_s(status, now), *(pod.stranded_in_s(now) for pod in self._caches.pods.of(name))]
         return [each for each in left_s if each is not None and each > 0]
@@ -211,7 +211,7 @@ class SiteJobReconciler:
         return verdict
 
     def _places(self, policy: SitePolicySpec | None, now: datetime, admitted: str | None = None) -> dict[str, Place]:
-        """Return the places of the jobs that may run by their statuses, and of one whose status may be outdated."""
+        """Return each admitted job's place in the queue. The job named `admitted` counts whatever its status says."""
         candidates = []
         for job in self._caches.site_jobs.values():
             attempt, trainer = job.spec["attempt"], self._caches.trainer_of(job)
@@ -279,7 +279,7 @@ class SiteJobReconciler:
         return None
 
     async def _delete_outdated(self, name: str, attempt: int, basis: str) -> None:
-        """Delete the trainer of an earlier attempt, of other rules, or of a deleted job with this name."""
+        """Delete a SiteJob's trainers whose attempt or digest of settings (`basis`) is not the current one."""
         for each in self._caches.trainers.of(name):
             if not each.deleting and (each.attempt != attempt or each.basis != basis):
                 await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)

@@ -46,7 +46,7 @@ os.rename(path + ".new", path)
 os.set_inheritable(lock, True)
 os.execv(sys.executable, [sys.executable, "-m", "fedward_node.trainer", *arguments])
 """
-"""Holds a lock until the inspection ends. Unlike a marker file, it also signals an inspection that was killed."""
+"""A script that holds a file lock during the inspection. Unlike a marker file, it also signals a killed one's end."""
 _COPY_PART = """\
 import fcntl, os, shutil, sys, time
 path, part, message = sys.argv[1:]
@@ -59,11 +59,11 @@ fcntl.flock(os.open(path, os.O_RDONLY), fcntl.LOCK_SH)
 if os.path.exists(part):
     shutil.copyfile(part, message)
 """
-"""Waits for that lock, and then copies a part of the report into its container's termination message."""
+"""A script that waits for the inspection's lock, then copies a part of the report into its termination message."""
 _COPIER_RESOURCES = {"cpu": "50m", "memory": "64Mi"}
 
 _CORES_PER_GPU = 2
-"""Reserved if neither job nor policy names any. More might not fit beside the gateway on a GPU node with four cores."""
+"""The CPU cores requested per GPU by default. More might not fit beside the gateway on a node with four cores."""
 _CHECKPOINT_S = 120
 _TOKEN_LIFE, _CLOCK_SKEW = timedelta(days=30), timedelta(minutes=5)
 
@@ -128,7 +128,7 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
 
 
 def token_terms(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSettings) -> str:
-    """Return what renews a trainer's Secret when it changes, without restarting the trainer."""
+    """Return the dataset's last day and the cohort key's id. A change renews the trainer's Secret without a restart."""
     dataset = policy.dataset(job.dataset)
     until = dataset.until if dataset else None
     return (until or "") + (key_id(settings.cohort_key) if settings.cohort_key else "")

@@ -22,7 +22,10 @@ class Expiry:
 
 
 def find_expiry(seen: ObservedSiteJob, stage: SiteJobStage, retention_days: int | None) -> Expiry | None:
-    """Return when the state of a SiteJob's trainer is deleted; None if it stays. Act before the status is written."""
+    """Return when the state of a SiteJob's trainer is deleted; None if it stays.
+
+    Act on the result before writing the new status: a decline is reported only while the status lacks it.
+    """
     recorded = seen.status.get("conditions") or ()
     verdict = seen.verdict
     admitted = conditions.find(recorded, "Admitted") or {}

@@ -12,7 +12,7 @@ from fedward_protocol.datasets.inspection import pack_statistics, unpack_statist
 from fedward_protocol.datasets.small_groups import is_small_group
 
 FEWEST_CHANGES_AFTER_DEPARTURE = 5
-"""Patients who must have come or left before statistics lose anybody, even without minCases."""
+"""After a patient has left, statistics are renewed only once so many have come or left, even without minCases."""
 
 
 def hold_statistics(
@@ -21,10 +21,10 @@ def hold_statistics(
     """Keep the last statistics while new ones would differ by a few patients, whose classes the difference would show.
 
     Args:
-        result: of the latest inspection.
-        last: of the result before.
+        result: the result of the latest inspection.
+        last: the statistics that were shared before it.
         basis: identifies the dataset's settings. Asking for another inspection does not change it.
-        min_cases: the dataset's.
+        min_cases: the dataset's `minCases`.
     """
     last = last if last is not None and last.basis == basis else None
     statistics = result.shared.statistics if result.shared else None

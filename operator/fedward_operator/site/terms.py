@@ -29,7 +29,7 @@ def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Ite
 
 
 def seconds_until_terms_end(job: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> float | None:
-    """Return when a job has to be checked again although nothing changes; None if never."""
+    """Return the seconds until the last day of the job's dataset is over; None if it has none, or it has passed."""
     dataset = policy.dataset(job.dataset) if policy else None
     if dataset is None or dataset.ends is None or dataset.has_ended(now):
         return None

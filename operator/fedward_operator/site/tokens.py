@@ -17,7 +17,7 @@ class Validity:
 
     @property
     def renewal(self) -> datetime:
-        """When to renew it: early, because the hub may be away for days."""
+        """When to renew the token or certificate: early, because the hub may be away for days."""
         return self.begins + (self.ends - self.begins) / 7
 
 
@@ -25,7 +25,7 @@ def read_token(token: str) -> tuple[Validity, str, str]:
     """Return the validity of a service account's token, and the uid and namespace of that account.
 
     Raises:
-        ValueError: it is something else.
+        ValueError: the text is not a service account token.
     """
     try:
         payload = token.split(".")[1]

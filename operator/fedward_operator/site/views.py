@@ -13,7 +13,7 @@ from fedward_operator.pods import PodView, controller_of, view_pod
 Object = Mapping[str, Any]
 
 LONGEST_REASON = 500
-"""Characters of the reason for a refusal."""
+"""The most characters kept of the reason why a person declined a job."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,9 +21,9 @@ class SiteJobView:
     """A SiteJob, at the hub or at the hospital.
 
     Attributes:
-        hub_uid, hub_generation: of the SiteJob at the hub that this one mirrors.
+        hub_uid, hub_generation: the uid and generation of the hub's SiteJob that this one mirrors.
         approved, approver: the digest that a person approved, and the person's user name.
-        turn: None if the hub gives no turns.
+        turn: the hub's request to the site's queue; None if the hub sends none.
         decliner, decline_reason: the user name of a person who has refused the job, and why.
     """
 

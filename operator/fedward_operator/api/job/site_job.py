@@ -12,7 +12,7 @@ from fedward_protocol.job_token import Approval
 from fedward_protocol.plan import Name
 
 LONGEST_PLAN = 1_200_000
-"""Characters; with everything around it a SiteJob stays below what etcd takes (1.5 MiB)."""
+"""The most characters in a plan, so that the whole SiteJob stays below etcd's limit of 1.5 MiB."""
 
 
 class JobReference(Resource):

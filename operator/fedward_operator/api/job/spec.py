@@ -110,7 +110,7 @@ class FederatedJobSpec(deprecated.JobFields):
 
     @property
     def sections(self) -> dict[str, BaseModel]:
-        """The parts whose fields can declare the tasks that they apply to."""
+        """The sections of the spec, by name, that have fields which apply only to some tasks."""
         return {"model": self.model, "data": self.data, "training": self.training, "evaluation": self.evaluation}
 
     @model_validator(mode="after")
