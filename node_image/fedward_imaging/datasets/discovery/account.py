@@ -51,7 +51,7 @@ class FileGroup:
     """Files with one role.
 
     Attributes:
-        why: for unused files, the reason.
+        why: the reason why the files are unused, or "" for any other role.
         place: a pattern that covers their paths, such as images/*.png.
         examples: the first paths.
     """
@@ -77,7 +77,7 @@ class Account:
 
     Attributes:
         sources: where the "cases", the "classes", the "patients" and the "split" come from.
-        columns: those of the table of labels, by what they are read as.
+        columns: the column names of the table of labels, by the role that they are read in.
         example: the name, files, patient and classes of one case.
         paths: the fields of dataset.json that give the files, whether declared or proposed.
     """
@@ -102,7 +102,7 @@ class Account:
 
 
 def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account:
-    """Account for the files and columns of a data set as a job with this section reads it, with one case as example."""
+    """Account for the files and columns of a data set as a job with `data` reads it. `shown` is the example case."""
     root = folder.root
     assert root is not None
     files, _ = walk(root)
@@ -136,7 +136,7 @@ def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Cont
 
     Args:
         inputs: files and folders, as `find_scans` takes them.
-        cases: the scans that it has found in them.
+        cases: the scans that `find_scans` has found in `inputs`.
         dicom: resolved paths of the files to leave out, because their series are accounted for instead.
     """
     files = []
@@ -166,7 +166,7 @@ def _example(root: Path, case: Case | None) -> dict[str, str]:
 
 
 def _paths(folder: Folder, files: Sequence[Path]) -> dict[str, Any]:
-    """A standard layout needs no patterns."""
+    """Return the fields of dataset.json that locate the folder's files. A standard layout needs none."""
     assert folder.root is not None
     if folder.has_masks and folder.format != PAIRS_FORMAT:
         return {}

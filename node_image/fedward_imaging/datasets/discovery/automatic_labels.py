@@ -17,7 +17,7 @@ REMEDY = f'Have a person check these labels, and then remove the cases from "{FI
 
 
 def listed_in(document: Mapping[str, Any]) -> set[str]:
-    """Return the names that the content of a dataset.json lists.
+    """Return the case names under "automaticLabels" in a parsed dataset.json.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if the field is no list.
@@ -29,7 +29,7 @@ def listed_in(document: Mapping[str, Any]) -> set[str]:
 
 
 def automatic_cases(root: Path) -> set[str]:
-    """Return the names that a data set lists; none if it has no dataset.json that can be read."""
+    """Return the names of the cases that software has labelled; none without a readable dataset.json."""
     try:
         return listed_in(read_description(root / DESCRIPTION).document)
     except (OSError, RefusedError):  # reported when the data set is opened
@@ -37,7 +37,7 @@ def automatic_cases(root: Path) -> set[str]:
 
 
 def automatic_label_notices(folder: Folder, description: Description) -> tuple[Notice, ...]:
-    """Warn about the listed cases, unless they are set aside."""
+    """Warn about the cases under "automaticLabels" in dataset.json, unless they are set aside."""
     names = listed_in(description.document).difference(description.set_aside)
     cases = [case.name for case in folder.cases if case.name in names]
     return notice_about(cases, NoticeCode.LABELS_AUTOMATIC, MESSAGE, REMEDY)

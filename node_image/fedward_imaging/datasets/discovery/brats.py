@@ -33,7 +33,7 @@ def find_brats(files: Sequence[Path], wanted: str, declared: Labels) -> Folder |
     """Return the cases named as in BraTS, or None.
 
     Args:
-        files: those of the folder.
+        files: all files of the data set's folder.
         wanted: `data.format`. A release decides what the labels mean even if the files are named as in another.
         declared: the data set's own labels, which take precedence.
     """
@@ -68,7 +68,10 @@ def _case(name: str, found: list[tuple[str, Path]]) -> Case:
 
 
 def _with_childrens_labels(folder: Folder) -> Folder:
-    """Paediatric BraTS changed from the adults' three labels to four of its own, and kept its file names."""
+    """Switch to the four labels of paediatric BraTS if the cases use them.
+
+    Paediatric BraTS first had the adults' three labels, and kept its file names when that changed.
+    """
     children = [case for case in folder.cases if re.match(r"brats[-_]ped", case.name, re.IGNORECASE)]
     if not children:
         return folder

@@ -24,10 +24,10 @@ class CaseList:
     """The cases that a description or a guess yields, before patients, split and legend are settled.
 
     Attributes:
-        source: what lists them, for the account; "" for a guess.
+        source: the names of the files that list the cases, as shown to the user; "" if the cases were guessed.
         unused: the files that are left aside, with the reason.
-        tables: those that list the cases.
-        telling_columns: their unread columns that tell joined masks of a scan apart.
+        tables: the tables that list the cases.
+        telling_columns: the unread columns of these tables whose values differ between the joined masks of one scan.
     """
 
     cases: tuple[Case, ...]
@@ -58,7 +58,7 @@ class Entry:
     """The files of one case.
 
     Attributes:
-        values: its name, patient, split and class, as far as they are given.
+        values: the case's name, patient, split and class, as far as they are given.
         scans: each file with its channel, or with "" if it holds all channels.
         masks: each file with its label, or with "" if it is a label map.
     """
@@ -98,7 +98,10 @@ def list_cases(entries: Sequence[Entry], description: Description, source: str) 
 
 
 def with_mask_files(scan: Case, masks: Sequence[tuple[str, Path]]) -> Case:
-    """Give a scan its masks, each with its label or with "" for a label map. Those of one label are joined."""
+    """Attach masks to a scan, and join those of one label.
+
+    Each mask comes with its label's name, or with "" if it is a label map.
+    """
     by_label = defaultdict(list)
     for label, path in masks:
         by_label[label].append(path)

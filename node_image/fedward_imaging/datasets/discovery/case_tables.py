@@ -37,7 +37,7 @@ _SAMPLE = 200
 
 
 class _Images:
-    """Finds the file that a cell means."""
+    """Finds the image file that a table's cell names."""
 
     def __init__(self, base: Path, files: Sequence[Path]) -> None:
         self.base = base

@@ -30,10 +30,10 @@ def with_folder_classes(
 
     Args:
         root: the data set's folder.
-        scans: all.
-        target: the name of what the folders give.
-        classes: those of the job, if it lists them.
-        description: may name the folders that are classes.
+        scans: all scans of the data set.
+        target: the name of the target whose classes the folders give.
+        classes: the job's classes of this target, if it lists them.
+        description: the parsed dataset.json, which may name the folders that are classes.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if two levels of folders may be the classes.
@@ -72,7 +72,7 @@ def _without_outer_folders(paths: Sequence[_Folders], classes: Sequence[str]) ->
 
 
 def _class_level(paths: Sequence[_Folders], classes: Sequence[str]) -> int:
-    """Return 0, or 1 if the same few names recur inside the first folders and these are no classes."""
+    """Return the folder level of the classes: 0, or 1 if the same few classes recur inside the outer folders."""
     pairs = {(path[0], path[1]) for path in paths if len(path) > 1}
     outer = sorted({first for first, _ in pairs})
     inner = Counter(second for _, second in pairs)
@@ -99,7 +99,10 @@ def _are_numbered_patients(names: Collection[str]) -> bool:
 
 
 def _patients(paths: Sequence[_Folders], levels: Sequence[int], *, is_plain: bool) -> list[str | None]:
-    """Return the folders inside the classes or, if there are many numbered ones, those around them."""
+    """Return for each scan the folder that may be its patient.
+
+    That is the folder inside its class folder, or the one around it if there are many such numbered folders.
+    """
     inside = [path[level + 1] if len(path) > level + 1 else None for path, level in zip(paths, levels, strict=True)]
     around = [path[level - 1] if 0 < level < len(path) else None for path, level in zip(paths, levels, strict=True)]
     names = set(filter(None, around))

@@ -26,13 +26,13 @@ from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, Wanted
 from fedward_protocol.reasons import Reason, RefusedError
 
 FOLDER_TARGET = "class"
-"""The name of what folders give, unless a job names it."""
+"""The name of the target whose classes are folder names, unless a job names it."""
 
 
 def from_tables(
     candidates: Candidates, index: RowIndex, folder: Folder, wanted: Wanted, description: Description
 ) -> Reading | None:
-    """Return what the tables say, or None if the folders give the classes.
+    """Read the classes from the tables, or return None if the folders give the classes.
 
     Raises:
         RefusedError: a table decides and cannot be followed, or several compete.
@@ -66,7 +66,8 @@ def from_folders(folder: Folder, wanted: Wanted, description: Description) -> tu
     """Return the folder with the classes that its paths give, and for each case the folder that may be its patient.
 
     Raises:
-        RefusedError: LABEL_MISSING if they are no classes, or DATASET_FORMAT_UNKNOWN if two levels may be.
+        RefusedError: LABEL_MISSING if the folders are not classes, or DATASET_FORMAT_UNKNOWN if two levels of folders
+            may be the classes.
     """
     check_allowed(wanted, {}, description)
     cases, patients = _in_folders(folder, wanted, description)
@@ -113,7 +114,7 @@ def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Descript
 
 
 def _names_scans(table: Table, index: RowIndex, description: Description) -> bool:
-    """A table that is ambiguous about its scans names some too."""
+    """Return whether a table names any scan, even ambiguously."""
     try:
         check_header(table, index)
         layout_of(table, index, [], description)
@@ -127,7 +128,7 @@ def _names_scans(table: Table, index: RowIndex, description: Description) -> boo
 def _unless_repeated(
     tables: Sequence[Table], index: RowIndex, wanted: Wanted, description: Description, by_folder: Sequence[Case]
 ) -> Reading | None:
-    """Return what the tables say, unless they have the classes of the folders."""
+    """Read the classes from the tables, or return None if the tables only repeat the folders' classes."""
     [target] = wanted
     folders = sorted({case.classes[target] for case in by_folder if case.classes})
     try:

@@ -55,7 +55,7 @@ FOLDERS_FORMAT = "folders"
 TableReader = Callable[[Candidates, RowIndex, Folder, Wanted, Description], Reading | None]
 
 _FEWEST_IN_UNASKED_FOLDER = 5
-"""On average. Smaller folders are rather patients than classes."""
+"""The fewest scans per folder, on average, for folders to count as classes when no target is named."""
 
 
 def find_classified(root: Path, targets: Wanted | None = None, layout: str = "auto") -> Folder:
@@ -63,7 +63,8 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
 
     Args:
         root: the data set's folder.
-        targets: by default those that dataset.json declares, or every column that could be one.
+        targets: the classes by target. The default is the targets of dataset.json, or every column that could be a
+            target.
         layout: `data.format`.
 
     Raises:
@@ -79,9 +80,9 @@ def find_with_targets(
 
     Args:
         root: the data set's folder.
-        targets: by default those that dataset.json declares.
+        targets: the classes by target. The default is the targets of dataset.json.
         layout: `data.format`.
-        read: returns what the tables say, or None if the names of folders give the values.
+        read: a function that reads the values from the tables, or returns None if the names of folders give them.
         has_classes: whether the values are classes, which are then spelt as the job spells them.
 
     Raises:
@@ -170,7 +171,7 @@ def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Fo
     Args:
         root: the data set's folder.
         layout: `data.format`.
-        refusal: why it cannot be segmented. Of two refusals, the one with an explanation says more.
+        refusal: the error that explains why the folder cannot be segmented.
     """
     files, _ = walk(root)
     description = find_description(root, files)
@@ -248,7 +249,10 @@ def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
 def _find_scans(
     root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
 ) -> tuple[Folder, tuple[str, ...]]:
-    """Return the scans, and their channels without the colours. Its test cases count only if a table names them."""
+    """Return the data set of scans, and its channels before colour pictures are split into channels.
+
+    The data set's test cases count only if a table names them.
+    """
     if description.lists_cases:
         found = declared_cases(description, files)
         masks = {path: Unused.MASK for case in found.cases for path in case.files}

@@ -31,7 +31,7 @@ def mentions_masks(name: str) -> bool:
 
 
 def without_object_masks(images: list[Path]) -> list[Path]:
-    """Leave out the masks of Pascal VOC's layout that number objects, if those with the labels lie beside them."""
+    """Leave out Pascal VOC's SegmentationObject masks if a SegmentationClass folder lies beside them."""
     places = {path.parent.parent for path in images if path.parent.name == "SegmentationClass"}
     return [path for path in images if path.parent.name != "SegmentationObject" or path.parent.parent not in places]
 

@@ -28,8 +28,9 @@ class _Fit:
     """How a file fits a pattern.
 
     Attributes:
-        readings: by their key, the preferred ones first.
-        fixed_length: the number of characters of its path that dataset.json spells out.
+        readings: the ways to fill the placeholders, by the values that scans and masks share. Preferred ones come
+            first.
+        fixed_length: the number of characters of the file's path that dataset.json spells out.
     """
 
     readings: Mapping[_Key, Sequence[Values]]
@@ -42,7 +43,7 @@ class _Fit:
 
 
 def described_cases(description: Description, files: Sequence[Path]) -> CaseList:
-    """Return the scans that fit the patterns, each with the masks that have its values.
+    """Return the scans that fit the patterns, each with the masks that have the same placeholder values.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no scan fits, or a mask belongs to several.
@@ -102,7 +103,10 @@ def nothing_fits(key: str, description: Description, files: Sequence[Path]) -> R
 
 
 def _scans_and_masks(paths: Mapping[Path, str], description: Description) -> tuple[dict[Path, _Fit], dict[Path, _Fit]]:
-    """A file that fits both patterns, as 1_mask fits {case} and {case}_mask, follows the one that spells out more."""
+    """Return the files that fit "scanPath", and those that fit "maskPath".
+
+    A file that fits both, as 1_mask fits {case} and {case}_mask, follows the pattern with more literal text.
+    """
     scans = _fits(paths, description.scan_paths, description)
     masks = _fits(paths, description.mask_paths, description)
     for path in scans.keys() & masks.keys():
@@ -134,7 +138,7 @@ def _fits(paths: Mapping[Path, str], patterns: Sequence[PathPattern], descriptio
 
 
 def _readings(pattern: PathPattern, text: str, description: Description) -> list[Values]:
-    """Return the readings in which {split} is a split, and {channel} one of the declared channels if there are any."""
+    """Return the ways to match a path in which {split} names a split and {channel} a declared channel, if any."""
     readings: list[Values] = []
     for values in map(dict, pattern.readings(text)):
         if SPLIT in values:
@@ -186,7 +190,7 @@ def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str])
 
 
 def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, str]) -> None:
-    """The path of a mask may give a patient, a split or a class that the path of its scan lacks."""
+    """Add a mask to an entry, with any patient, split or class that only the mask's path gives."""
     given = {name: reading[name] for name in (PATIENT, SPLIT, CLASS) if name in reading}
     if any(entry.values.get(name, value) != value for name, value in given.items()):
         refused = invalid('has a "maskPath" that gives a scan two patients, splits or classes', "keep one of its masks")

@@ -41,7 +41,7 @@ _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
 
 @dataclass(frozen=True, slots=True)
 class _Pairing:
-    """Scans, and for each mask the positions of those that fit it."""
+    """Scans and masks, with the positions of the scans that fit each mask."""
 
     channels: tuple[str, ...]
     scans: Sequence[Case]
@@ -101,7 +101,7 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
 
 
 def _first_pairing(root: Path, images: Sequence[Path], description: Description) -> _Pairing | None:
-    """Return the first reading that is clear and pairs most files, or else the one with most labelled scans."""
+    """Return the first unambiguous pairing that covers most files, or else the one with most labelled scans."""
     pairings = []
     for every_mask in _possible_masks(root, images):
         for text in _texts(description):
@@ -147,7 +147,10 @@ def _chosen_masks(root: Path, masks: list[Path], description: Description) -> li
 
 
 def _best_pairing(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> _Pairing:
-    """The masks show whether CASE_0000 and CASE_0001 are the channels of one scan, or two scans."""
+    """Pair masks with scans, using the grouping into channels that pairs most masks.
+
+    For example, CASE_0000 and CASE_0001 may be the channels of one scan, or two scans.
+    """
     declared = tuple(description.channels.values())
     pairings = []
     for channels in [declared] if declared else dict.fromkeys([guess_channels(scans), ("image",)]):
@@ -161,14 +164,17 @@ def _best_pairing(root: Path, scans: Sequence[Path], masks: Sequence[Path], desc
 
 
 def _beside_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
-    """Return the scans that have a mask, and those that lack one although they are named like these."""
+    """Return the positions of the scans that have a mask, and of the similarly named scans that lack one."""
     positions = {scan.files[0]: index for index, scan in enumerate(scans)}
     kinds = [[positions[path] for path in kind] for kind in kinds_of(root, list(positions))]
     return {index for kind in kinds if not drawn.keys().isdisjoint(kind) for index in kind}
 
 
 def _refuse_task_numbers(images: Sequence[Path], pairing: _Pairing | None) -> None:
-    """Label Studio numbers its tasks in the order of upload, so the task 3 need not be the picture 3."""
+    """Refuse masks that are named after Label Studio's tasks.
+
+    Tasks are numbered in the order of upload, so the task 3 need not be the picture 3.
+    """
     masks = [mask for scan, mask in pairing.links if "task" not in scan.name.lower()] if pairing else images
     if any(_OF_LABEL_STUDIO.match(path.name) for path in masks):
         cause = "the masks are named after tasks of Label Studio, whose numbers are not those of the pictures"
@@ -177,7 +183,10 @@ def _refuse_task_numbers(images: Sequence[Path], pairing: _Pairing | None) -> No
 
 
 def _unrivalled(root: Path, pairing: _Pairing, suggestions: Suggestions) -> _Pairing:
-    """Return the only reading. Conventionally named scans replace images that are named after the masks."""
+    """Return the pairing, or raise `UndescribedError` if another one fits the files too.
+
+    Conventionally named scans replace images that are named after the masks.
+    """
     description = suggestions.description
     masks = pairing.masks
     links = pairing.links

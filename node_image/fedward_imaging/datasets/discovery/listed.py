@@ -31,7 +31,7 @@ from fedward_protocol.datasets.notices import NoticeCode
 
 _DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
 _NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage2DIO|Tiff3DIO")
-"""These leave the stored values as they are, as our reader does."""
+"""The readers of nnU-Net that leave stored values unchanged, as our reader does."""
 
 
 class _Files:
@@ -47,7 +47,7 @@ class _Files:
             self.by_folder[stem.rpartition("/")[0]].append(group[0])
 
     def stem(self, listed: str) -> str:
-        """Return one spelling of a path, relative to dataset.json."""
+        """Return a normalised path without its ending, relative to dataset.json."""
         return stem_of(os.path.relpath(self._path(listed), self.description.folder))
 
     def find(self, listed: str, suffix: str = "") -> Path | None:
@@ -215,7 +215,10 @@ def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | Non
 
 
 def _with_telling_names(cases: list[Case], paths: list[Path]) -> list[Case]:
-    """Equal names count as one patient, which is wrong for P1/ct and P2/ct, or for train/1 and validation/1."""
+    """Name cases after their paths if their names are all equal or recur across splits.
+
+    Equal names count as one patient, which is wrong for P1/ct and P2/ct, or for train/1 and validation/1.
+    """
     names = {case.name for case in cases}
     is_in_two_splits = len({(case.name, case.side) for case in cases}) > len(names)
     are_all_equal = len(names) == 1 and len(cases) > 1

@@ -21,14 +21,14 @@ from fedward_imaging.samples import evenly
 from fedward_protocol.reasons import RefusedError
 
 _FEW_VALUES = 4
-"""An image with no more is a mask."""
+"""An image with at most this many distinct values is a mask."""
 _MOST_VALUES = 128
 _MOST_EDGES = 0.3
-"""An image with more values is a mask only if at most this share of its drawn voxels lies at an edge."""
+"""An image with over `_FEW_VALUES` values is a mask only if at most this share of its drawn voxels is at an edge."""
 _BLACK = 24
 _LEAST_BLACK = 0.01
 _COMMON = 0.04
-"""Share of the files from which a word describes a kind of file, and not a case."""
+"""A word in at least this share of the paths describes a kind of file, and not a case."""
 _MOST_KINDS = 256
 _SAMPLE = 24
 _VOTES = 2
@@ -40,7 +40,7 @@ class Content:
     """What an image file holds.
 
     Attributes:
-        values: those of a mask, with 255 for the white of a picture that is almost black and white; None for a scan.
+        values: the distinct values of a mask, or None for a scan. An almost black-and-white picture has 0 and 255.
     """
 
     values: frozenset[int] | None
@@ -110,7 +110,7 @@ def _has_areas(values: NDArray[Any]) -> bool:
 
 
 def _holds_masks(kind: Sequence[Path]) -> bool | None:
-    """Return what the first files with any content agree on; None if all are blank, as the masks of healthy cases."""
+    """Return whether most of a sample of the files are masks; None if all are blank, like masks of healthy cases."""
     votes: Counter[bool] = Counter()
     has_blanks = False
     for path in evenly(kind, _SAMPLE):

@@ -17,9 +17,9 @@ from fedward_imaging.datasets.discovery.mask_content import mask_kinds
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 
 _MARKS_SIDE = 0.1
-"""Share of the scans, or of one set of masks, from which a word that the others lack marks them."""
+"""A word marks the scans, or a set of masks, if at least this share of them has it and the other side lacks it."""
 _MARKS_SET = 0.02
-"""Share of all masks from which such a word sets them apart, as those of a second organ or observer."""
+"""A word that no scan has and at least this share of masks has defines a set of masks, such as a second organ's."""
 
 _Name = tuple[Words, Words]
 """The words of a file's folders, and of its own name."""
@@ -37,7 +37,7 @@ def find_partners(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> d
 
 
 def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:
-    """Leave out the images that hold masks and are named after the others."""
+    """Leave out the images that hold masks and are named after one of the scans."""
     kinds = mask_kinds(root, images)
     suspects = {path for kind in kinds for path in kind}
     scans = [path for path in images if path not in suspects]
@@ -67,7 +67,7 @@ def _vocabulary(names: Iterable[Words]) -> set[str]:
 
 
 def _count_letters(names: Iterable[Words]) -> Counter[str]:
-    """Count the names that have each piece, other than numbers."""
+    """Count, for each word piece that is not a number, the names that contain it."""
     pieces = ({piece for word in words for piece in pieces_of(word)} for words in names)
     return Counter(piece for each in pieces for piece in each if not piece.isdecimal())
 
@@ -85,7 +85,7 @@ def _sets(masks: dict[Path, _Name], of_scans: set[str]) -> list[list[Path]]:
 
 @dataclass(frozen=True, slots=True)
 class _Marks:
-    """The words and pieces of words that many names on one side have, and none on the other."""
+    """The words and word pieces that many scans' names have and no mask's name has, or the reverse."""
 
     marks: frozenset[str]
 
@@ -103,7 +103,10 @@ class _Marks:
 
 
 def _match(scans: Sequence[_Name], masks: Sequence[_Name]) -> list[list[int]]:
-    """Match by folders and name or, if the masks' folders do not mirror the scans', by name alone."""
+    """Return the positions of each mask's scans.
+
+    They are matched by folders and name, or by name alone if the masks' folders do not mirror the scans'.
+    """
     scan_folders, scan_stems = zip(*scans, strict=True)
     mask_folders, mask_stems = zip(*masks, strict=True)
     of_scan_folders, of_scans = _Marks.of(scan_folders, mask_folders), _Marks.of(scan_stems, mask_stems)

@@ -99,7 +99,10 @@ def have_sizes_of_scans(folder: Folder) -> bool:
 
 
 def _proposed(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
-    """A table that links scans and masks outranks their names, unless it only repeats some of what those give."""
+    """Pair scans and masks without a declaration, by a table that links them or else by their names.
+
+    The table takes precedence, unless it only repeats pairs that the names give.
+    """
     are_chosen = description.mask_names or description.scan_names
     choices = [] if are_chosen else for_tables(linking_tables(root, description, files))
     tabled = []
@@ -126,7 +129,7 @@ def _proposed(root: Path, description: Description, files: Sequence[Path]) -> Ca
 
 
 def _refuse_joined_rows(root: Path, found: CaseList, table: OfferedDescription, suggestions: Suggestions) -> None:
-    """Ask about a table that joins masks, as about the same files without a table."""
+    """Raise `UndescribedError` if an undeclared table joins masks that may be of different labels or observers."""
     volumes = [volume for case in found.cases for volume in (case.label, *case.masks.values()) if volume]
     if not (found.telling_columns or rivals.joins_masks(root, [(each.path, *each.further) for each in volumes])):
         return

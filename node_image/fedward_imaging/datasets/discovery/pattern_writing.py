@@ -27,7 +27,7 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import RefusedError
 
 _Column = Sequence[tuple[int, str]]
-"""One name of each of several paths, with the position of its case."""
+"""The folder or file name at one depth of several paths, each with the position of its case."""
 _Variable = Mapping[int, str]
 """The value of a placeholder, by the position of the case."""
 _Files = dict[tuple[str, str, int], list[tuple[int, Path]]]

@@ -1,4 +1,4 @@
-"""Find the other readings that fit a list of cases. Unless dataset.json declares the list, any of them stops it.
+"""Find other ways to pair the files of a guessed list of cases. Any such rival makes discovery refuse the guess.
 
 The rule looks only at the list and at the files that it leaves out, whatever words their names have. A list has a rival
 if other scans fit its masks, if it joins several masks of a scan, or if its masks are of kinds that its scans are not.
@@ -24,7 +24,7 @@ SEVERAL_MASKS = "scans have several masks, which may be those of several labels,
 MIXED_MASKS = "the masks differ in folders or words that their scans lack, so some may be drafts or show another label"
 
 _MOST_KINDS = 8
-"""More kinds of masks are rather patients or dates."""
+"""With more kinds of masks than this, the kinds are probably patients or dates."""
 _SAMPLE = 3
 
 
@@ -36,8 +36,8 @@ def other_scans(
     Args:
         root: the data set's folder.
         links: the scans of the list, with their masks.
-        left_out: the images that are neither.
-        pair: links some images to these masks.
+        left_out: the images that are neither scans nor masks of the list.
+        pair: a function that links the given images to the list's masks.
     """
     if not left_out or are_named_scans(root, links):
         return []
@@ -127,7 +127,10 @@ def _alike(root: Path, images: Sequence[Path], links: Sequence[Link]) -> Iterato
 
 
 def _competes(root: Path, image: Path, scan: Path, mask: Path) -> bool:
-    """Another split or class may repeat the numbers: healthy/raw/1 is no rival of sick/raw/1 for the mask sick/gt/1."""
+    """Return whether `image` could be the scan of `mask` instead of `scan`.
+
+    Another split or class may repeat the numbers: healthy/raw/1 is no rival of sick/raw/1 for the mask sick/gt/1.
+    """
     if folder_split(folders_of(root, image)) not in (None, folder_split(folders_of(root, mask))):
         return False
     return is_named_scan(root, image) or not _words(root, scan) - _words(root, mask) <= _words(root, image)

@@ -1,4 +1,4 @@
-"""Offer descriptions to paste where a folder has several readings, or none. All are made from its own paths."""
+"""Offer fields to paste into dataset.json, built from a folder's paths, if its layout is ambiguous or unknown."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ WRITE_TABLE = OfferedDescription(
 _LABEL_EACH = "a label for each kind of mask"
 _TRIED_CASES = 3
 _MOST_KINDS = 4
-"""Of scans or of masks, that are offered one by one."""
+"""The most kinds of scans or masks that each get a description of their own."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from fedward_imaging.io.reading import read_grid
 from fedward_protocol.reasons import Reason, RefusedError
 
 Find = Callable[[Mapping[str, Any], Sequence[Path]], Folder]
-"""Returns the data set that fields of dataset.json make of some files."""
+"""A function that finds the data set in the given files, using the given fields of dataset.json."""
 
 
 def usable_choices(choices: Iterable[OfferedDescription], find: Find) -> list[OfferedDescription]:

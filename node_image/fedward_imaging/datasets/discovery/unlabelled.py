@@ -50,7 +50,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
 
     Args:
         inputs: files, and folders that are searched at any depth, without the labels in them.
-        channels: the model's.
+        channels: the names of the model's input channels.
 
     Raises:
         RefusedError: DATASET_EMPTY if an input is missing or has no image.
@@ -134,7 +134,7 @@ def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[s
 
     Args:
         files: the images of a data set that declares no channels.
-        listed: the cells of its table. If they name CASE_0001, such numbers count scans and not channels.
+        listed: the cells of the data set's table. If they name CASE_0001, such numbers count scans and not channels.
     """
     keys = defaultdict(set)
     for path in files:

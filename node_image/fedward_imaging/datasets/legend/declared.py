@@ -20,7 +20,7 @@ def colour_text(colour: int) -> str:
 
 
 def read_declared(declared: Any) -> tuple[Any, Legend]:
-    """Return "labels" with numbers, in the order of the names, and the legend that leads to them.
+    """Convert "labels" given as colours or "any" to numbers, and return them with the legend that decodes the masks.
 
     Any other form is returned as it is.
 
@@ -51,7 +51,7 @@ def numbered(names: Iterable[str]) -> Labels:
 
 
 def declaration(labels: Labels, legend: Legend) -> dict[str, Any]:
-    """Return the "labels" of a dataset.json that gives this reading."""
+    """Return the "labels" field of dataset.json that declares these labels and this legend."""
 
     def stored(values: frozenset[int]) -> Any:
         colours = [colour_text(colour) for colour, value in legend.colours if value in values]
@@ -63,7 +63,10 @@ def declaration(labels: Labels, legend: Legend) -> dict[str, Any]:
 
 
 def declaration_of(folder: Folder) -> dict[str, Any]:
-    """Return the "labels" with which any part of a data set is read like the whole, given its tool's files."""
+    """Return the "labels" field with which any subset of the cases gets the same labels as the whole data set.
+
+    A legend that comes from an annotation tool's files still needs those files.
+    """
     legend = next((case.label.legend for case in folder.cases if case.label), Legend())
     return declaration(folder.labels, Legend() if legend.source else legend)
 

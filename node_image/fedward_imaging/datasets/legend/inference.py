@@ -25,7 +25,7 @@ _WHITE = 255 * GREY
 _PURE_COLOURS = tuple(int.from_bytes(bytes(channels)) for channels in product((0, 255), repeat=3))
 _RECURRING = 0.25
 _FEWEST_RECURRING = 3
-"""Specks of one shade in this share and number of the masks are a small label, and no slips."""
+"""Specks of one shade are a small label if at least this many masks, and the share `_RECURRING`, have them."""
 _FEWEST_OBJECTS = 4
 _MANY_OBJECTS = 8
 _MOST_CLASSES = 128
@@ -36,7 +36,7 @@ Summaries = Collection[Summary]
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """Labels, the legend that leads to their values, and what was assumed for that."""
+    """Inferred labels, the legend that maps stored shades to their values, and warnings about the assumptions."""
 
     labels: Labels
     legend: Legend = field(default_factory=Legend)
@@ -44,7 +44,7 @@ class Reading:
 
     @property
     def line(self) -> str:
-        """The line of dataset.json that declares it."""
+        """The line of dataset.json that declares these labels."""
         return setting("labels", declaration(self.labels, self.legend))
 
 
@@ -83,7 +83,7 @@ def infer_colours(summaries: Summaries) -> Reading:
 
 
 def palette_pairs(summaries: Summaries) -> Counter[tuple[int, int]]:
-    """Count the masks that draw an index in a colour."""
+    """Count the masks that use each pair of palette index and colour."""
     return Counter((index, each.palette[index]) for each in summaries for index in each.drawn & each.palette.keys())
 
 
@@ -124,7 +124,7 @@ def _drawn_shades(masks: Summaries, pure: Collection[int]) -> list[int]:
 
 
 def _count_up(masks: Summaries) -> bool:
-    """Return whether each mask has the values from 1 to a number of its own. Most would have the last organ."""
+    """Return whether the values seem to number objects: they run from 1 to a maximum that varies between masks."""
     drawn = [each.drawn for each in masks if each.drawn]
     lasts = Counter(max(values) for values in drawn)
     if len(lasts) < 3 or max(lasts) < _FEWEST_OBJECTS:

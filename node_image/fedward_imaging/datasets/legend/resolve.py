@@ -31,12 +31,12 @@ _NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that 
 
 
 def with_legend(folder: Folder, description: Description, files: Sequence[Path]) -> Folder:
-    """Give each label map its legend, and a data set without labels those of its label maps.
+    """Give each label map its legend. If the data set has no labels yet, take them from its label maps.
 
     Args:
         folder: the cases, with the labels that dataset.json, the layout or the names of masks give, if any.
-        description: its dataset.json.
-        files: all of the data set.
+        description: the parsed dataset.json.
+        files: all files of the data set.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if the files are no masks, or a tool's list cannot be followed.
@@ -91,7 +91,10 @@ def _by_colour_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path
 def _by_value_lists(
     folder: Folder, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
 ) -> Folder | None:
-    """Name the values that are drawn. Such a list often serves many studies, so its other labels are left out."""
+    """Name the drawn values by the label lists of ITK-SNAP or Roboflow; None if the lists do not apply.
+
+    Such a list often serves many studies, so labels that no mask has are left out.
+    """
     drawn = {value for each in summaries.values() for value in each.drawn}
     entries = sorted({(value, name) for own in lists.values() for value, name in own.items() if value in drawn})
     names = dict(entries)
@@ -124,7 +127,7 @@ def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists:
 def _by_lists(
     folder: Folder, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
 ) -> Folder | None:
-    """Follow the names in each mask's list; None if dataset.json names the values otherwise."""
+    """Give each mask a legend from its annotation tool's list; None if dataset.json names the labels differently."""
     entries = {(shade, label_name(name)) for names in lists.values() for shade, name in names.items()}
     labels = folder.labels or numbered(name for names in lists.values() for name in names.values())
     values = {BACKGROUND: 0} | {label_name(name): min(own) for name, own in labels.items() if len(own) == 1}
@@ -149,7 +152,10 @@ def _by_lists(
 
 
 def _with_declared_numbers(folder: Folder, paths: Sequence[Path]) -> Folder:
-    """Numbers do not say which colour is which label, unless there is only one of each."""
+    """Check colour masks against labels that are declared as numbers.
+
+    A single colour is mapped to a single label. Several get a warning, since numbers do not say which is which.
+    """
     if not any(map(may_have_colours, spread(paths, FEWEST_FILES))):
         return folder
     summaries = summarise(paths, FEWEST_FILES)

@@ -24,7 +24,7 @@ from fedward_protocol.reasons import RefusedError
 FEWEST_FILES = 64
 MOST_FILES = 4096
 _MOST_VOXELS = 1 << 30
-"""Bounds the time that finding the cases takes."""
+"""The number of voxels to read from label maps, which bounds the time that finding the cases takes."""
 _MANY_SHADES = 32
 _MOST_CHANGES = 0.7
 """Of the drawn voxels of a mask with many shades, the share that may differ from the next voxel."""
@@ -32,10 +32,10 @@ _MOST_CHANGES = 0.7
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """One label map; `areas`, `specks` and `is_blurred` are those of its `Census`.
+    """The shades of one label map. `areas`, `specks` and `is_blurred` are as in `Census`.
 
     Attributes:
-        is_mask: it has even areas, unlike a scan.
+        is_mask: whether the file has uniform areas, unlike a scan.
         is_colour: the shades are colours.
         palette: the colour of each value that occurs, if the file has a palette.
     """
@@ -51,11 +51,11 @@ class Summary:
 
     @property
     def drawn(self) -> frozenset[int]:
-        """Its areas and specks, without 0."""
+        """The shades of all areas and specks, without 0."""
         return frozenset({*self.areas, *self.specks} - {0})
 
     def in_colour(self) -> Summary:
-        """Return it with the colours that a viewer shows."""
+        """Return the summary with each shade replaced by the colour that a viewer shows."""
         if self.is_colour:
             return self
 
@@ -66,7 +66,7 @@ class Summary:
 
 
 def summarise(paths: Sequence[Path], most: int = MOST_FILES) -> dict[Path, Summary]:
-    """Summarise all label maps that can be read, or of a large data set some that are spread over all."""
+    """Summarise the readable label maps, or an evenly spread sample of them in a large data set."""
     summaries = _summarise_some(paths, FEWEST_FILES)
     voxels = sum(each.voxels for each in summaries.values())
     affordable = min(most, _MOST_VOXELS * len(summaries) // max(voxels, 1))

@@ -15,19 +15,19 @@ from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
 
 NAME_LISTS = ("label_names.txt", "class_names.txt")
-"""LabelMe's: a name on each line, for the values from 0."""
+"""The file names of LabelMe's lists, which have a label's name on each line, for the values from 0."""
 IGNORED_VALUE = 255
 """LabelMe stores the value -1 of __ignore__ as this, and leaves it out of the list."""
 COLOUR_LISTS = ("labelmap.txt",)
-"""CVAT's: NAME:RED,GREEN,BLUE:PARTS:ACTIONS on each line."""
+"""The file names of CVAT's lists, which have NAME:RED,GREEN,BLUE:PARTS:ACTIONS on each line."""
 
 _COLOUR_LINE = re.compile(r"(.+?)\s*:\s*(\d{1,3})\s*,\s*(\d{1,3})\s*,\s*(\d{1,3})\s*(:.*)?")
 _ROBOFLOW_LIST = "_classes.csv"
 _SNAP_ENDINGS = (".txt", ".label", ".labels")
 _SNAP_LINE = re.compile(r'(\d{1,5})(?:\s+[\d.]+){6}\s+"(.*)".*')
-"""The value, the colour, three settings of the display, and the name."""
+"""A line of ITK-SNAP's list of labels: the value, the colour, three display settings, and the name."""
 _MOST_TEXTS = 16
-"""A folder with more text files has one for each case, and those with a number are not searched."""
+"""In a folder with more text files than this, numbered ones belong to cases and are not searched for labels."""
 
 
 def nearest_files(masks: Iterable[Path], files: Iterable[Path], names: Collection[str]) -> dict[Path, Path]:
@@ -86,7 +86,7 @@ def value_lists(masks: Iterable[Path], files: Iterable[Path]) -> dict[Path, dict
 
 
 def _snap_names(lines: list[str]) -> dict[int, str]:
-    """ITK-SNAP calls a label that nobody has named "Label 3"."""
+    """Return the names by value in a list of ITK-SNAP, without default names such as "Label 3"."""
     matches = list(map(_SNAP_LINE.fullmatch, lines))
     names = {int(each[1]): each[2].strip() for each in matches if each} if all(matches) else {}
     return {value: name for value, name in names.items() if value and name not in ("", f"Label {value}")}

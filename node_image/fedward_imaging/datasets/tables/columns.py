@@ -22,7 +22,7 @@ SPLIT = re.compile("split")
 _ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
 PERHAPS_PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant|person|case)(s?name|{_NUMBER})?")
 PERHAPS_SPLIT = re.compile(r"(data|sub)?set|k?fold|partition|traintest|(data|traintest)split")
-"""These two get only a warning, because such a column can also mean something else."""
+"""Columns that match this or `PERHAPS_PATIENT` get only a warning, because they can also mean something else."""
 
 _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
 """What people, R, pandas, databases and spreadsheets write for a missing value."""
@@ -50,7 +50,7 @@ def only_column(table: Table, found: Sequence[int], what: str) -> int | None:
     """Return the one column among those found, if there is any.
 
     Raises:
-        RefusedError: several have different cells.
+        RefusedError: several of the columns differ in their cells.
     """
     if len({tuple(row.cells[index] for row in table.rows) for index in found}) > 1:
         positions = " and ".join(str(index + 1) for index in found)
@@ -67,7 +67,7 @@ def declared_column(table: Table, name: str, role: str) -> int:
     """Return the position of the column that dataset.json names for the scan, the patient or the split.
 
     Raises:
-        RefusedError: there is none.
+        RefusedError: the table has no such column.
     """
     found = [index for index, own in enumerate(table.columns) if class_name(own) == class_name(name)]
     column = only_column(table, found, f"the {role}")
@@ -88,7 +88,7 @@ def target_column(table: Table, target: str) -> int:
     """Return the position of a target's column.
 
     Raises:
-        RefusedError: there is none, or it holds no classes.
+        RefusedError: the table has no such column, or the column names cases, patients or the split.
     """
     found = [index for index, name in enumerate(table.columns) if class_name(name) == class_name(target)]
     column = only_column(table, found, f'"{target}"')
@@ -108,7 +108,7 @@ def class_in(cell: str) -> str | None:
 
 
 def meanings(column: str, description: Description) -> dict[str, str]:
-    """Return the classes that dataset.json gives the cells of a column, by the cells' compared spelling."""
+    """Return the classes that dataset.json gives the cells of a column, by each cell's normalised text."""
     return description.cell_values.get("", {}) | description.cell_values.get(class_name(column), {})
 
 
@@ -131,7 +131,7 @@ def identifier_in(table: Table, row: Row, column: int) -> str:
     """Return the name of a case or a patient, without the decimals that a spreadsheet adds to a number.
 
     Raises:
-        RefusedError: a spreadsheet has rounded it.
+        RefusedError: a spreadsheet has rounded the identifier to a number such as 1.2E+11.
     """
     cell = row.cells[column]
     if ROUNDED.fullmatch(cell):

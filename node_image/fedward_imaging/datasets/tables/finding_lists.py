@@ -52,7 +52,7 @@ def listed_targets(table: Table, wanted: Wanted) -> dict[str, int]:
 
 
 def with_finding_columns(table: Table, findings: Mapping[str, int], description: Description) -> Table:
-    """Add a column for each finding, which is 1 where its list has it and 0 where that has others."""
+    """Add a column for each finding, which is 1 in rows that list the finding and 0 in rows that list only others."""
     if not findings:
         return table
     separators = {column: _separator(list(set(table.values(column)))) for column in set(findings.values())}
@@ -82,7 +82,10 @@ def _parts(cell: str, separator: str) -> list[str]:
 
 
 def _separator(cells: Sequence[str]) -> str:
-    """Return what parts findings that also occur alone. In "carcinoma, ductal" or 1,5 a comma parts none."""
+    """Return the character that separates findings in these cells, or "".
+
+    The findings must also occur alone, so the comma in "carcinoma, ductal" or 1,5 is no separator.
+    """
     for separator in _SEPARATORS:
         lists = [
             _parts(cell, separator) for cell in cells if separator in cell and not re.fullmatch(r"-?\d+,\d+", cell)

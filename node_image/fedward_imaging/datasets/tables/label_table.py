@@ -123,7 +123,10 @@ class _CaseColumns:
         return len(set(self.found(column)) - {frozenset()})
 
     def candidates(self, targets: set[int]) -> list[int]:
-        """Choose by name and not by the number of matches: a running number would fit files named 1.png, 2.png, ..."""
+        """Return the columns that may name the scans, the likeliest first.
+
+        Column names count more than matches, because a running number would fit files named 1.png, 2.png, and so on.
+        """
         table = self.table
         others = [column for column in range(len(table.columns)) if column not in targets]
         files = [each for each in others if 2 * sum(map(bool, map(ending_of, table.values(each)))) > len(table.rows)]
@@ -143,7 +146,7 @@ class _CaseColumns:
         return candidates if self.patient is None else [*candidates, self.patient]
 
     def _names_most(self, column: int) -> bool:
-        """The table may be that of a larger collection, of which the folder holds a part."""
+        """Return whether a column names a scan in most of its rows, or names most of the folder's scans."""
         matches = self.matches(column)
         is_for_part = matches > _FEWEST_IN_PART and 2 * matches > len(self.index.scans)
         is_text = not all(cell.isdecimal() for cell in self.table.values(column))
@@ -175,11 +178,11 @@ def with_rows(
     """Return the scans with their rows' values, and then a case with a fault for each row that names no scan.
 
     Args:
-        table: one of labels.
-        layout: its columns.
-        index: of the scans.
-        description: what its cells mean.
-        split: that which the table is named after. It tells train/1.png from test/1.png.
+        table: the table of labels.
+        layout: the positions of the table's columns.
+        index: finds the scans that a cell names.
+        description: the parsed dataset.json, which may map cells to classes.
+        split: the split that the table is named after, which distinguishes train/1.png from test/1.png.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
@@ -214,7 +217,7 @@ def with_rows(
 
 
 def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> frozenset[int]:
-    """Prefer the scans in the folder of a table's split. A table for training never means one in that for testing."""
+    """Narrow matching scans to those in the folder of `split`, or else to those outside the test folder."""
     if split is None:
         return found
     splits = {each: folder_split(folders_of(index.root, index.scans[each].files[0])) for each in found}

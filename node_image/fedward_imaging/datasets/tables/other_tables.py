@@ -28,7 +28,7 @@ from fedward_protocol.reasons import RefusedError
 _MOST_LISTS = 32
 _START_OF_LIST = 4096
 _LONGEST_LIST = 1 << 20
-"""Both are numbers of characters."""
+"""The most characters read from a training list. `_START_OF_LIST` is the limit for validation and test lists."""
 
 
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
@@ -105,7 +105,7 @@ def read_beside_classes(
 
 
 def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
-    """Warn of a table of the scans that cannot be followed. Any other may serve another purpose."""
+    """Warn if an unusable table names scans and has the patients or splits that the cases lack."""
     if isinstance(refused, NoScanNamedError) or not any(index.find(cell) for row in table.rows for cell in row.cells):
         return folder
     return with_lost_columns(folder, table.columns, refused)

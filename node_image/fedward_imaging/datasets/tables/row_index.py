@@ -16,11 +16,11 @@ from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import Named, NameIndex
 
 _LONG_NUMBER = re.compile(r"[^\W\d_]+[-_]?(\d{5,})")
-"""A shorter number could be that of the table's row."""
+"""Matches a name such as s50414, with at least five digits. A shorter number could be a row number."""
 
 
 class RowIndex:
-    """Every result is a set of positions among the scans."""
+    """Looks up the scans that a table's cell names, and returns their positions in `scans`."""
 
     def __init__(self, root: Path, scans: Sequence[Case]) -> None:
         self.root = root
@@ -31,9 +31,9 @@ class RowIndex:
         """Return the scans that fit a cell.
 
         Args:
-            cell: a name.
-            is_patient: it is a patient's.
-            is_loose: it may also be how the names of a study's files begin, or the number in a name such as s50414.
+            cell: the name of a case, file, folder or patient.
+            is_patient: whether the cell names a patient.
+            is_loose: whether the cell may also be the start of file names, or the number in a name such as s50414.
         """
         key = (cell, is_patient, is_loose)
         if key not in self._found:

@@ -28,8 +28,9 @@ class Subgroups:
     """What the tables say about the columns of `evaluation.subgroups`.
 
     Attributes:
-        of_cases: for each column, the group of each case that has one of the job's, as the job spells it.
-        warnings: why cases have none, with the remedy. They name files and values, and stay at the site.
+        of_cases: for each column, the group by case name, as the job spells it. Cases in none of the job's groups are
+            left out.
+        warnings: why cases have no group, with the remedy. The warnings name files and values, and stay at the site.
     """
 
     of_cases: Mapping[str, Mapping[str, str]]
@@ -39,13 +40,13 @@ class Subgroups:
 def read_subgroups(
     root: Path, data: Data, wanted: Mapping[str, Sequence[str]], task: BuiltInTask | None = None
 ) -> Subgroups:
-    """Find the groups of a data set's cases. A faulty table costs its columns, and not the training.
+    """Find the subgroups of a data set's cases. A faulty table gives a warning, and training goes on without it.
 
     Args:
         root: the data set's folder.
-        data: the job's section.
+        data: the job's `data` section.
         wanted: the job's groups, by column.
-        task: the job's; by default the one that its data imply.
+        task: the job's task; by default the one that `data` implies.
 
     Raises:
         RefusedError: the data set itself cannot be used.

@@ -54,7 +54,7 @@ class Table:
 
     @property
     def title(self) -> str:
-        """What an error calls it."""
+        """The table's name in error messages."""
         return _title(self.path)
 
     def invalid(self, detail: str, remedy: str = "") -> TableError:
@@ -66,7 +66,7 @@ class TableError(ExplainedError):
     """A table cannot be followed.
 
     Attributes:
-        columns: those that it has, if its header was read. They are not in the detail, which can leave the site.
+        columns: the table's column names, if its header was read. They are not in the detail, which can leave the site.
     """
 
     def __init__(self, path: Path, detail: str, columns: Sequence[str] = (), remedy: str = "") -> None:
@@ -80,7 +80,7 @@ def is_named_labels(path: Path) -> bool:
 
 
 def _title(path: Path) -> str:
-    """Any other name than labels.csv may hold a person's."""
+    """Return a table's name for errors. File names other than labels.csv are withheld, as they may name a person."""
     return path.name if is_named_labels(path) else "the table of labels"
 
 
@@ -153,7 +153,7 @@ def _table(path: Path, header: Row, found: Sequence[Row], advice: str) -> Table:
 
 
 def _best_header(first_rows: Sequence[Row], is_known: Callable[[str], bool]) -> tuple[tuple[int, ...], Row] | None:
-    """Return the row with most known names or, without any, the first of the usual width, and its rank."""
+    """Return the rank and row of the likeliest header: the one with most known names, then with the usual width."""
     rows = [row for row in first_rows if row.filled > 1]
     widths = Counter(len(row.cells) for row in rows)
     ranked = [((sum(map(is_known, row.cells)), widths[len(row.cells)], row.filled, -row.line), row) for row in rows]

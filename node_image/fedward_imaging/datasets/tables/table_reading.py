@@ -24,15 +24,15 @@ from fedward_protocol.datasets.comparison import listed
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What tables say about scans.
+    """The classes, patients and splits that tables give the scans.
 
     Attributes:
         cases: the scans in their order, and then the rows that name none.
         wanted: the targets, with one for each finding instead of a column that lists several.
-        findings: for those targets, that column.
-        tables: with a further column for each finding.
+        findings: for each target that is such a finding, the name of the column that lists it.
+        tables: the tables, with a further column for each finding.
         sources, columns: as in `Folder`.
-        proposals: the patients and the split that they give.
+        proposals: the patients and the split that the tables give.
     """
 
     cases: list[Case]
@@ -151,7 +151,7 @@ def _is_short_list(table: Table, column: int) -> bool:
 
 
 def _one_for_each_finding(tables: Sequence[Table], wanted: Wanted) -> Wanted:
-    """Replace a column that lists findings by these, unless the job names its cells as classes."""
+    """Replace a target whose column lists findings by one target per finding, unless the job lists its classes."""
     targets: dict[str, tuple[str, Sequence[str]]] = {}
     for target, classes in wanted.items():
         holders = [] if classes else [table for table in tables if columns.has_column(table, target)]
@@ -171,7 +171,7 @@ def _check_columns(table: Table, wanted: Wanted) -> None:
 
 
 def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Description) -> None:
-    """Refuse a target if dataset.json lists others, and neither it nor the column that it is a finding of."""
+    """Refuse a target if dataset.json has "targets" that include neither it nor the column that lists it."""
     declared = set(map(class_name, description.targets))
     for target in wanted:
         if declared and declared.isdisjoint({class_name(target), class_name(lists.get(target, target))}):

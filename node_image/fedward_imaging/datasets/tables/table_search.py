@@ -18,7 +18,7 @@ from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOST_TABLES = 32
-"""A folder with a table for each case is not searched to its end."""
+"""The most tables that are read, since a folder may have one for each case."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,8 +26,9 @@ class Candidates:
     """The tables that may give the labels.
 
     Attributes:
-        are_chosen: by dataset.json or by their name, so they decide whatever they hold.
-        faults: why others cannot be read, whose header names scans.
+        are_chosen: whether dataset.json or their file name selects the tables, so that they are used whatever they
+            hold.
+        faults: the errors of unreadable tables that have a scan column.
     """
 
     tables: tuple[Table, ...]
@@ -127,7 +128,7 @@ def _named(root: Path, files: Sequence[Path], description: Description) -> list[
 
 
 def are_splits(root: Path, paths: Sequence[Path]) -> bool:
-    """Return whether each table is named after another split."""
+    """Return whether each table is named after a different split."""
     return len({table_split(root, path) for path in paths} - {None}) == len(paths)
 
 

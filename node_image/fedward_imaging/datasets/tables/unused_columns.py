@@ -1,4 +1,4 @@
-"""Warn of what a table seems to say and is not taken to: patients, a split, and the meaning of blanks and -1."""
+"""Warn about unused columns that seem to give patients or a split, and about ambiguous blanks and -1."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from fedward_protocol.datasets.notices import NoticeCode
 
 _FEWEST_GROUPS = 5
 _LARGEST_GROUP = 30
-"""On average. Fewer or larger groups are categories, such as scanners or parts of the body."""
+"""The largest mean number of cases per value in a column of patients. Larger groups are categories, like scanners."""
 _OF_ONE_CLASS = 0.9
 _CHANCE = 1e-3
 """The groups of a column have one class each by chance with at most this probability."""
@@ -34,9 +34,9 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
     """Warn about columns that seem to give the patients or the split that the cases lack.
 
     Args:
-        table: one of labels.
-        unused: its columns that are read as nothing.
-        cases: those that have a row in it, with the patients and splits that they had before.
+        table: the table of labels.
+        unused: the positions of the columns that are not read.
+        cases: the cases that have a row in the table, with the patients and splits that they had before.
     """
     rows = {row.line: row for row in table.rows}
     names = [case.name for case in cases]
@@ -118,7 +118,10 @@ def _names_folds(name: str, cells: Sequence[str]) -> bool:
 
 
 def _patient_likeness(name: str, cells: Sequence[str], cases: Sequence[Case]) -> int:
-    """Rank a column by its name, by values that look like codes, and by groups of one class. 0 is not like it."""
+    """Score how much a column looks like patient identifiers, from 0 (not at all) to 7.
+
+    The signs are its name, values that look like codes, and groups of rows that share a class.
+    """
     groups = defaultdict(list)
     for cell, case in zip(cells, cases, strict=True):
         if columns.class_in(cell):
@@ -139,7 +142,7 @@ def _patient_likeness(name: str, cells: Sequence[str], cases: Sequence[Case]) ->
 
 
 def _are_of_one_class(groups: Sequence[Sequence[Case]], cases: Sequence[Case]) -> bool:
-    """Return whether the cases of a group share their classes, more often than those of equal age would."""
+    """Return whether nearly all groups have a single class each, more often than chance would explain."""
 
     def classes(case: Case) -> frozenset[tuple[str, str]]:
         return frozenset(case.classes.items())

@@ -11,7 +11,7 @@ from typing import Any
 from fedward_imaging.datasets.json_files import MOST_BYTES
 
 MOST_UNPACKED_BYTES = 8 * MOST_BYTES
-"""XML takes about eight times the space of CSV."""
+"""The largest unpacked size of a workbook. Its XML takes about eight times the space of CSV."""
 
 Sheet = list[tuple[int, list[str]]]
 """The rows that are not empty, each with its number."""

@@ -12,16 +12,16 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.voxels.shades import FEW_PIXELS, NEAR, count_values, distance, is_almost_black_and_white
 
 VISIBLE = 64
-"""A picture with a brighter shade is made to be looked at. In a darker one, the values are the numbers of labels."""
+"""A picture that reaches this brightness is made to be looked at. In a darker one, the values number the labels."""
 SMALL_SHARE = 0.1
-"""Of the drawn pixels, the most that can be stray."""
+"""The largest share of the drawn pixels that can be stray."""
 
 _FEW_PAINTED_PIXELS = 256
-"""Painting programs leave more stray pixels than annotation tools do."""
+"""The most pixels of a speck in a painted mask. Painting programs leave more stray pixels than annotation tools."""
 _SOLID = 0.25
-"""Share of a shade's pixels that must begin a square of four. Soft edges and noise have hardly any."""
+"""A shade is solid if this share of its pixels is the corner of a uniform 2 × 2 square, unlike edges and noise."""
 _MOST_IN_LINES = 0.95
-"""If two shades have more of the pixels outside solid areas, these are drawn lines and no soft edges."""
+"""If two shades have more than this share of the pixels outside solid areas, they are drawn lines, not soft edges."""
 _MANY_SHADES = 16
 _DOMINANT = 0.2
 
@@ -31,11 +31,11 @@ class Census:
     """The shades of a mask. One that is neither an area nor a speck is noise.
 
     Attributes:
-        counts: the pixels of each shade, the commonest first.
+        counts: the number of pixels of each shade, the commonest first.
         areas: the shades that were plainly drawn, and the background.
-        specks: those of a few pixels, which are a label only if many masks have them.
+        specks: the shades of only a few pixels, which are a label only if many masks have them.
         is_painted: the shades are brightness or colour, so that close ones look alike.
-        is_blurred: it has soft edges, or the noise of compression.
+        is_blurred: whether the mask has soft edges or compression noise.
     """
 
     counts: Mapping[int, int]
@@ -46,17 +46,17 @@ class Census:
 
     @property
     def drawn(self) -> int:
-        """The pixels that do not have the commonest shade."""
+        """The number of pixels that do not have the commonest shade."""
         return _drawn(self.counts)
 
 
 def take_census(shades: NDArray[Any], *, is_raster: bool, is_lossy: bool, known: Collection[int] = ()) -> Census:
-    """Sort the shades of a mask.
+    """Classify the shades of a mask as areas, specks or noise.
 
     Args:
-        shades: (X, Y, Z), of `numbers_of` or `colours_of`.
+        shades: the mask (X, Y, Z), as `numbers_of` or `colours_of` returns it.
         is_raster: the file is a picture, or a stack of them.
-        is_lossy: its format changes values.
+        is_lossy: whether the file's format changes values, as JPEG does.
         known: shades of labels, which are no sign of soft edges however thin they are.
     """
     counts = dict(sorted(count_values(shades).items(), key=lambda item: -item[1]))
@@ -111,7 +111,7 @@ def _solid_shades(shades: NDArray[Any], counts: Mapping[int, int]) -> list[int]:
 
 
 def _plateaus(shades: NDArray[Any], counts: Mapping[int, int]) -> dict[int, int]:
-    """Return the pixels of areas that are even but for noise, by their commonest shade; none for a scan's gradients."""
+    """Return the sizes of nearly uniform areas, by their commonest shade; none for a scan's gradients."""
     corner = shades[:-2, :-2]
     is_even = (distance(corner, shades[2:, :-2]) < NEAR) & (distance(corner, shades[:-2, 2:]) < NEAR)
     evens = count_values(corner[is_even])

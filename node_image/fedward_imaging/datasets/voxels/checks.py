@@ -33,8 +33,8 @@ def check(
 
     Args:
         folder: the cases.
-        channels: those that a case must have.
-        keep: called with each case that is sound by itself.
+        channels: the channels that each case must have.
+        keep: a function that is called with each case that passes its own checks. Its result is kept.
         threads: most cases read at a time, as far as the memory budget allows.
     """
     needs = [checking_bytes(size_of(case, channels), len(channels)) if threads > 1 else 0 for case in folder.cases]
@@ -51,7 +51,7 @@ def check_each(
     Args:
         folder: the cases.
         check_one: checks the case at a position, as `check_case` does.
-        needs: the bytes of memory that this takes for each case.
+        needs: the bytes of memory that checking each case takes.
         threads: most cases at a time, as far as the memory budget allows.
     """
     preparation = Preparation(len(folder.cases))
@@ -139,7 +139,7 @@ def _digest_of_classes(case: Case) -> str:
 
 
 def _mark_copies(found: list[Checked[T]]) -> list[Checked[T]]:
-    """Of equal cases, keep the one with the shortest name."""
+    """Mark cases with identical images and labels as copies of the one with the shortest name."""
     originals: dict[tuple[str | None, str | None], Checked[T]] = {}
     for each in sorted(found, key=lambda each: len(each.case.name)):
         originals.setdefault((each.image_digest, each.label_digest), each)

@@ -12,7 +12,7 @@ from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.datasets.voxels.shades import count_values, distinct_values
 
 _MOST_SHARED = 0.2
-"""Of the smaller of two labels that only touch, which may share a thick slice. A tumour lies mostly in its organ."""
+"""Labels only touch if they share at most this fraction of the smaller one. A tumour lies mostly in its organ."""
 
 
 def have_overlap(scan: Scan, names: Collection[str]) -> bool:

@@ -39,7 +39,7 @@ class Decoder:
         known: the values of the labels, with 0. None if each file is the mask of one label, in any shade.
 
     Attributes:
-        findings: what deserves a warning.
+        findings: the codes of the warnings that reading has raised so far.
     """
 
     def __init__(self, known: frozenset[int] | None) -> None:
@@ -153,7 +153,7 @@ def is_black_and_white(present: Set[int]) -> bool:
 
 
 def _shade_of_only_label(census: Census, declared: int) -> int:
-    """A picture may show the only label in white, whatever its declared value."""
+    """Return the shade that shows a mask's only label, which may be white whatever its declared value."""
     usual = 255 if census.is_painted and declared < VISIBLE else declared
     if census.is_blurred:
         return usual

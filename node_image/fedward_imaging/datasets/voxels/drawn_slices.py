@@ -27,7 +27,7 @@ class DrawnSlices:
     """The slices of a scan whose labels are known.
 
     Attributes:
-        axis: the slices lie along it.
+        axis: the axis along which the slices are stacked.
         is_known: for each slice, whether it is drawn or counts as background.
         has_gaps: whether any slice between two drawn ones was skipped.
     """

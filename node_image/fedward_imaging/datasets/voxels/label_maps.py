@@ -26,8 +26,8 @@ class LabelMap:
     """A case's labels on their file's axes.
 
     Attributes:
-        file: with one channel of whole numbers.
-        legend: those numbers by label. Where masks overlap, a number stands for several labels.
+        file: the label image, with one channel of whole numbers.
+        legend: the numbers in `file` by label. Where masks overlap, a number stands for several labels.
         present: the data set's values that occur, and any others with too many voxels to be stray.
     """
 
@@ -73,7 +73,7 @@ def read_label_map(case: Case, labels: Labels, undrawn: tuple[str, ...] = ()) ->
 
 
 def _is_named(file: ImageFile, labels: Labels) -> bool:
-    """Return whether the names of segments count. Of segments that nobody has named, the values count."""
+    """Return whether segments are matched by name. With only default names such as Segment 1, their values count."""
     known = set(map(label_name, labels))
     names = [label_name(segment.name) for segment in file.segments]
     return any(name in known or not re.fullmatch(r"(segment|label)? ?\d+", name) for name in names)

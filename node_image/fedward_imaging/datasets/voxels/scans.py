@@ -37,9 +37,10 @@ class Scan:
         labels: uint16 (X, Y, Z).
         affine: voxel indices to millimetres, 4 × 4.
         legend: the values in `labels` by label. Where masks overlap, a value belongs to several labels.
-        findings: what deserves a warning.
+        findings: the codes of the warnings about this case.
         is_turned: `Grid.is_turned` of the first channel's file; set for classification only.
-        slices: which are known, if the data set has undrawn ones. The others have the label `IGNORE`.
+        slices: the slices whose labels are known, if the data set has undrawn slices. The others have the label
+            `IGNORE`.
     """
 
     image: NDArray[np.float32]

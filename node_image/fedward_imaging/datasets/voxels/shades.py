@@ -13,18 +13,18 @@ from fedward_imaging.io.image_file import ImageFile, unreadable
 
 WHITES = frozenset({255, 65535})
 GREY = 0x010101
-"""Times a grey value, this gives its colour."""
+"""Multiplying a grey value by this gives its colour as 0xRRGGBB."""
 NEAR = 24
 """Compression moves a shade by less than this."""
 FEW_PIXELS = 16
-"""A slip of the pen has no more."""
+"""The most pixels that an accidental stroke of the pen has."""
 
 _TOLERANCE = 1e-3
-"""Scaled and resampled label maps have values such as 1.00000002."""
+"""How far a label may be from a whole number. Scaled and resampled label maps have values such as 1.00000002."""
 _CHUNK_VOXELS = 1 << 20
 _MOST_PIXELS = 1 << 26
 _MOST_EXACT_VALUES = 4
-"""A picture with no more values was saved without loss, so each may be a label."""
+"""A picture with at most this many values was saved without loss, so each may be a label."""
 
 
 def is_lossy(volume: Volume) -> bool:

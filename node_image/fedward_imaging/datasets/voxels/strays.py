@@ -13,9 +13,9 @@ from fedward_imaging.datasets.voxels.census import SMALL_SHARE, Census, is_near
 from fedward_imaging.datasets.voxels.shades import FEW_PIXELS, NEAR, distance
 
 _CORE = (3, 3, 1)
-"""A shade that fills such a square is drawn there."""
+"""The size of the window that a shade must fill to count as drawn there."""
 _REACH = (9, 9, 1)
-"""A pixel of a soft edge has the shades that it is mixed from within such a square."""
+"""The size of the window around a pixel of a soft edge that holds the shades which the pixel is mixed from."""
 _FAR = 256
 
 
@@ -31,7 +31,7 @@ def foreign_shades(census: Census, known: Set[int]) -> list[int]:
 
 
 def without_strays(shades: NDArray[Any], census: Census, known: Set[int]) -> NDArray[Any]:
-    """Return a mask (X, Y, Z) that has only known shades. It must have no foreign ones."""
+    """Replace the stray pixels of a mask (X, Y, Z) by known shades. The mask must have no `foreign_shades`."""
     if census.is_blurred:
         return _sharpened(shades, sorted(known))
     return _filled_from_neighbours(shades, [shade for shade in census.counts if shade not in known], min(known))
@@ -45,7 +45,10 @@ def _is_mostly(census: Census, known: Set[int]) -> bool:
 
 
 def _sharpened(shades: NDArray[Any], known: list[int]) -> NDArray[Any]:
-    """Take the closest shade. Where areas meet only theirs count, or white on black would get a grey rim."""
+    """Give each pixel the closest known shade.
+
+    Where areas meet, only their shades count, or white on black would get a grey rim.
+    """
     from scipy import ndimage  # slow to load, and few data sets need it
 
     cores = (ndimage.minimum_filter(distance(shades, shade) < NEAR, _CORE) for shade in known)
