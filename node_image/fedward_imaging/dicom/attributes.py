@@ -91,7 +91,7 @@ class Attributes:
         return None
 
     def integer(self, *keywords: str) -> int:
-        """Return `number` as an integer, or 0."""
+        """Return the first value of the first attribute that has one as an integer, or 0."""
         return int(self.number(*keywords) or 0)
 
     def items(self, *path: str) -> list[Attributes]:
@@ -108,7 +108,7 @@ class Attributes:
         return [inner for item in items for inner in item.items(*rest)] if rest else items
 
     def first(self, *path: str) -> Attributes:
-        """Return the first of `items`, or an empty item."""
+        """Return the first item of the sequence at a path, or an empty item."""
         return next(iter(self.items(*path)), EMPTY)
 
     def is_cut_short(self) -> bool:

@@ -108,4 +108,4 @@ DIMENSIONS: dict[str, Callable[[list[Slice]], Parts]] = {
     "acquisition": _acquisitions,
     "timePoint": _time_points,
 }
-"""In the order in which they are applied."""
+"""The functions that split a series into volumes, by dimension, in the order in which they are applied."""

@@ -58,7 +58,7 @@ def is_dicom(source: Source) -> bool:
     """Return whether a file starts like DICOM, with or without the preamble.
 
     Raises:
-        DicomError: it does not, but is a compressed DICOM file, or what a failed copy has left of one.
+        DicomError: the file is a compressed DICOM file, or what a failed copy has left of a DICOM file.
     """
     if isinstance(source, Path) and not source.is_file():  # opening a pipe would block
         return False
@@ -85,7 +85,10 @@ def _compressor_of_dicom(source: Source, start: bytes) -> str:
 
 
 def _is_remnant(path: Path, start: bytes) -> bool:
-    """Go by the name. Empty files such as LOCKFILE and export.log are no images, unlike IM0005 and 1.2.840.5."""
+    """Return whether a file that is not DICOM is named like one, and so is probably a failed copy.
+
+    Empty files such as LOCKFILE and export.log are no images, unlike IM0005 and 1.2.840.5.
+    """
     if path.name.startswith("."):
         return False
     ending = path.suffix[1:].lower()

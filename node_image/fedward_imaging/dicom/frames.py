@@ -40,13 +40,13 @@ class Frame:
     """A 2D image. Lengths are in millimetres, on DICOM's left-posterior-superior (LPS) axes.
 
     Attributes:
-        index: in its file.
-        position: of the first pixel's centre; empty if unknown, like the next two.
+        index: the frame's index in its file.
+        position: the centre of the first pixel; empty if unknown, as are `orientation` and `spacing`.
         orientation: the direction along a row, then that along a column.
-        spacing: between rows, then between columns.
+        spacing: the distance between rows, then that between columns.
         declared_gap: SpacingBetweenSlices, or 0.
-        number: counts the slices of a stack.
-        echo: its time and number.
+        number: the slice's number in its stack: InStackPositionNumber, or else InstanceNumber.
+        echo: the echo time and the echo number.
     """
 
     index: int

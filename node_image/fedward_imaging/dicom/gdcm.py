@@ -46,7 +46,7 @@ def decompress_with_gdcm(image: Dataset) -> NDArray[Any]:
 
 
 def _request(folder: Path) -> NDArray[Any] | None:
-    """Return None if the child has ended; the next request starts another."""
+    """Have the child process decode the frame in `folder`. If it dies, return None; the next call starts another."""
     try:
         child = _child(os.getpid())
     except OSError:

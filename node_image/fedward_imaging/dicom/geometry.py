@@ -19,7 +19,7 @@ Floats: TypeAlias = NDArray[np.float64]
 
 SAME_POSITION_MM = 0.01
 _NEGLIGIBLE_SHIFT = 0.2
-"""In pixels. Rounded positions and directions cause as much."""
+"""The largest in-plane shift between slices, in pixels, that is put down to rounding and ignored."""
 _WIDE = 1.45
 """From this multiple of the usual gap on, a slice may be missing."""
 
@@ -42,7 +42,7 @@ class Layout:
 
     @property
     def is_regular(self) -> bool:
-        """Whether the slices are the grid's own."""
+        """Whether the slices coincide with the grid's planes, so that nothing is resampled."""
         return self.grid.shape[:2] == self.size and np.array_equal(self.corners[:, 2], np.arange(self.grid.shape[2]))
 
     def to_grid(self, labels: NDArray[Any]) -> NDArray[Any]:

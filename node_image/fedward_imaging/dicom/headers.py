@@ -28,8 +28,11 @@ from fedward_imaging.dicom.ultrasound import Box, image_box
 
 Kind: TypeAlias = Literal["image", "seg", "rtstruct", "other"]
 Content: TypeAlias = Literal["image", "raw", "map", "tomosynthesis", "volume"]
-"""An image as it is usually seen, a radiograph before its processing, a CT in another unit than Hounsfield's, a
-radiograph with several slices, or 3D ultrasound."""
+"""What an image series holds.
+
+"image" is an ordinary image, "raw" an unprocessed radiograph, "map" a CT in another unit than Hounsfield's,
+"tomosynthesis" a radiograph with several slices, and "volume" 3D ultrasound.
+"""
 
 RADIOGRAPHS = frozenset({"CR", "DX", "DR", "MG", "RG", "PX", "IO"})
 
@@ -38,7 +41,7 @@ _LABEL_TAGS = (0x00620002, 0x30060010, 0x30060020)
 _STOP_TAGS = frozenset((*PIXEL_TAGS, *_LABEL_TAGS))
 _PLAIN_SYNTAXES = (uid.ImplicitVRLittleEndian, uid.ExplicitVRLittleEndian)
 _SKIMMED_BYTES = (1 << 15, 1 << 18)
-"""Most headers end within the first; those of Siemens MR within the second."""
+"""The bytes read in each attempt to skim a header. Most headers fit the first size, and Siemens MR the second."""
 _AFTER_SERIES_UID = 0x0020000F
 _HOUNSFIELD = re.compile(r"|US|UNSPECIFIED|NONE|UNKNOWN|NORMALIZED|\d+|H\.?U\.?|HU[ (].*|HOUN.*|CT.*")
 """Values of RescaleType that name no other unit."""
@@ -64,7 +67,7 @@ class SeriesInfo:
     """What the files of a series have in common. Any text but `series_uid` may be empty.
 
     Attributes:
-        view: such as CC; `view_meaning` is its name in words.
+        view: the view position, such as CC; `view_meaning` is its name in words.
         created: date and time of a SEG or RTSTRUCT.
     """
 
@@ -101,7 +104,7 @@ class Header:
     """A DICOM file.
 
     Attributes:
-        sop_uid: derived from the content if the file has none.
+        sop_uid: the SOPInstanceUID, or a UID derived from the content if the file has none.
         pixel_offset: where the pixels start, if they are uncompressed and little-endian.
         damage: why the file cannot be used, or "".
         region: the part of an ultrasound picture that shows the patient.

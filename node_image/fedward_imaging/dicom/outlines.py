@@ -19,12 +19,12 @@ from fedward_imaging.dicom.geometry import Floats
 from fedward_imaging.dicom.pixels import MOST_PIXELS
 
 _ON_CENTRE = 0.05
-"""In pixels. Writers round coordinates, or compute them in single precision."""
+"""How far a point may be from a pixel's centre, in pixels, and still lie on it. Writers round coordinates."""
 _NEARLY_INSIDE = 0.9
 
 
 class Filled(NamedTuple):
-    """Pixels (columns, rows), the place of the first, and whether outlines that cross were joined."""
+    """A filled mask (columns, rows), the position of its first pixel, and whether crossing outlines were joined."""
 
     pixels: NDArray[np.bool_]
     corner: NDArray[np.intp]
@@ -63,12 +63,12 @@ def fill(outlines: Sequence[Floats], *, is_traced: bool, is_xor: bool) -> Filled
     """Fill outlines (N, 2). One that lies inside another is a hole, and those that cross are joined.
 
     Args:
-        outlines: of one structure.
-        is_traced: they join the centres of the structure's outermost pixels.
-        is_xor: the file declares that wherever two overlap, there is a hole.
+        outlines: the outlines of one structure in one plane.
+        is_traced: whether the outlines run through the centres of the structure's outermost pixels.
+        is_xor: whether the file declares that wherever two outlines overlap, there is a hole.
 
     Raises:
-        DicomError: they are far too large, or an outline may be a hole or not.
+        DicomError: the outlines are far too large, or it is unclear whether one is a hole.
     """
     outlines = [np.rint(outline) if is_traced else np.round(outline, 9) for outline in outlines]
     points = np.vstack(outlines)

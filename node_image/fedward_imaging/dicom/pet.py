@@ -45,9 +45,9 @@ def suv_factor(file: Attributes, acquired: Sequence[str], reference: DecayRefere
     """Return the factor from rescaled values to SUVbw.
 
     Args:
-        file: an image.
+        file: the attributes of one PET image.
         acquired: date and time of each image of its series.
-        reference: of its series; by default, what this image shows of it.
+        reference: the time to which the series is decay-corrected; by default it is derived from this image.
 
     Raises:
         DicomError: a needed value is absent or implausible.
@@ -69,11 +69,11 @@ def suv_factor(file: Attributes, acquired: Sequence[str], reference: DecayRefere
 
 
 def decay_reference(files: Sequence[Attributes], acquired: Sequence[str]) -> DecayReference:
-    """Find the start of a scan.
+    """Find the time to which a PET series is decay-corrected, which is usually the start of the scan.
 
     Args:
         files: some images of the series, best its first and last.
-        acquired: date and time of each of its images.
+        acquired: the acquisition date and time of each image of the series.
     """
     file = files[0]
     if stated := file.text("DecayCorrectionDateTime"):
@@ -204,7 +204,7 @@ def _elapsed(start: str, end: str, *, needs_dates: bool) -> float:
 
 
 def _seconds(moment: str) -> float | None:
-    """Return the time of day in YYYYMMDDHHMMSS."""
+    """Return the seconds since midnight of a time given as YYYYMMDDHHMMSS, or None if it is malformed."""
     time = re.match(r"\d{8}(\d\d):?(\d\d):?(\d\d(?:\.\d+)?)?", moment)
     return int(time[1]) * 3600 + int(time[2]) * 60 + float(time[3] or 0) if time else None
 

@@ -26,7 +26,7 @@ MOST_PIXELS = 1 << 26
 MOST_FRAMES = 100_000
 
 _GDCM_SYNTAXES = (uid.JPEGExtended12Bit, uid.JPEGLossless, uid.JPEGLosslessSV1)
-"""pydicom's plugin for these is under the GPL."""
+"""The transfer syntaxes that GDCM decodes, because pydicom's plugin for them is under the GPL."""
 _JPEG_FRAME_MARKERS = (0xC0, 0xC1, 0xC2, 0xC3, 0xF7)
 _WRONG_SIZE = "an image has another size than its header states; export the series again"
 
@@ -36,8 +36,8 @@ class PixelFormat:
     """How a file stores its pixels; `kind` is NumPy's "u", "i" or "f".
 
     Attributes:
-        is_inverted: its lowest value is white.
-        has_doubtful_polarity: its photometric interpretation and its presentation LUT disagree in that.
+        is_inverted: whether the lowest value is shown as white.
+        has_doubtful_polarity: whether the photometric interpretation and the presentation LUT disagree on inversion.
     """
 
     rows: int
@@ -181,7 +181,10 @@ def _decompress(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> NDArray[
 
 
 def _check_stream(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> None:
-    """Decoders allocate what the stream declares, and fill a short stream with grey."""
+    """Refuse a compressed frame that is unsupported, of the wrong size, or cut short.
+
+    Decoders allocate what the stream declares, and fill a short stream with grey.
+    """
     if syntax == uid.RLELossless:
         return
     if syntax not in (*uid.JPEGTransferSyntaxes, *uid.JPEGLSTransferSyntaxes, *uid.JPEG2000TransferSyntaxes):

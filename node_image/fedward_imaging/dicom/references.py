@@ -17,7 +17,7 @@ Images: TypeAlias = frozenset[tuple[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class References:
-    """UIDs, of which an anonymiser may have left any kind stale."""
+    """The UIDs by which a SEG or RTSTRUCT refers to its scan. An anonymiser may have left any kind stale."""
 
     series_uids: frozenset[str]
     sop_uids: frozenset[str]

@@ -88,7 +88,10 @@ def study_of(source: Attributes, stack: Stack) -> dict[str, Any]:
 
 
 def new_series(algorithm: Algorithm, event: str) -> dict[str, Any]:
-    """Return the attributes of a series with one file, which is dated now in `event`, such as "Content"."""
+    """Return the attributes of a new series with one file.
+
+    `event` is the prefix of the date and time attributes that are set to now, such as "Content" for ContentDate.
+    """
     now = datetime.now()
     return {
         "SOPInstanceUID": uid.generate_uid(None),

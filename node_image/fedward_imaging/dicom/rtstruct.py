@@ -32,7 +32,8 @@ _THICKEST_SLICE_MM = 10.5
 class RtStruct:
     """An RTSTRUCT file. Regions of the same name are one structure.
 
-    Points and lines are none. Nor is a region without contours, unless a program has looked for it and found nothing.
+    Points and lines are not structures. Nor is a region without contours, unless a program has looked for it and found
+    nothing.
     """
 
     def __init__(self, file: Attributes) -> None:

@@ -29,8 +29,10 @@ from fedward_imaging.dicom.series import Slice
 from fedward_imaging.dicom.stacks import Stack
 
 _LEVEL = 0.52
-"""Outlines run just inside the pixels' edges. So readers that test the centres of pixels get the same mask as those
-that round each point to a pixel."""
+"""The contour level at which masks are traced, so that outlines run just inside the pixels' edges.
+
+Readers that test the centres of pixels then get the same mask as those that round each point to a pixel.
+"""
 _STUDY_CLASS = "1.2.840.10008.3.1.2.3.1"
 """Detached Study Management, which planning systems expect in the reference to a study."""
 

@@ -16,7 +16,10 @@ from fedward_protocol.datasets.identifiers import loose
 
 _FEWEST_SLICES = 3
 _WIDEST_GAP = 1.5
-"""In thicknesses of a slice. Slices further apart are single images, such as maps of the heart's base and apex."""
+"""The widest gap within a volume, in slice thicknesses.
+
+Slices further apart are single images, such as maps of the heart's base and apex.
+"""
 
 _CLUES: tuple[Callable[[Header], Hashable], ...] = (
     lambda header: (header.info.study_uid, header.info.description, header.info.series_number),

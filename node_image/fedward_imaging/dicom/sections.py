@@ -15,7 +15,7 @@ from fedward_imaging.io.grids import LPS_TO_RAS, Affine
 
 SAME_PLANE_MM = 0.05
 _ON_SLICE = 0.2
-"""In gaps between slices. Planning systems round the positions of contours."""
+"""How far a contour may be from its slice, as a share of the slice spacing. Planning systems round positions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Drawing:
     """The parallel sections of a structure.
 
     Attributes:
-        spacing: between the planes on which it was drawn, in millimetres; 0 if unknown.
+        spacing: the distance between the planes on which the structure was drawn, in millimetres; 0 if unknown.
         is_coarse: a section stands for several slices, even if it lies on one.
     """
 
@@ -56,7 +56,7 @@ def slice_affine(layout: Layout, index: int) -> Affine:
 
 
 def slice_at(points: Floats, layout: Layout) -> int | None:
-    """Return the slice on which all homogeneous LPS columns lie."""
+    """Return the index of the slice on which all points (4, N; homogeneous LPS) lie, or None."""
     depths = _in_voxels(points, layout)[2]
     index = int(nearest_of(layout.corners[:, 2], depths[:1])[0])
     return index if np.abs(depths - layout.corners[index, 2]).max() <= _ON_SLICE else None
@@ -68,7 +68,7 @@ def widest_gap(layout: Layout) -> float:
 
 
 def plane_gaps(depths: Floats) -> Floats:
-    """Return the distances between the distinct ones of some positions."""
+    """Return the distances between neighbouring planes. Positions within `SAME_PLANE_MM` are one plane."""
     return np.diff([depths[group[0]] for group in group_depths(depths, SAME_PLANE_MM)])
 
 

@@ -62,7 +62,7 @@ class Series:
 
     @property
     def why_no_scan(self) -> str:
-        """What this is, in the plural; "" for a scan."""
+        """What this series is instead of a scan, in the plural, such as "scouts"; "" for a scan."""
         modality = self.info.modality or "DICOM"
         if self.info.kind != "image":
             return f"{modality} series without images, such as reports, plans and doses"
@@ -98,7 +98,7 @@ class Series:
 
     @property
     def series_uids(self) -> frozenset[str]:
-        """Its UID; several if each slice was filed as a series."""
+        """The SeriesInstanceUIDs of the files: one, or several if each slice was filed as a series."""
         return frozenset(header.info.series_uid for header in self.headers)
 
 

@@ -33,7 +33,7 @@ class Stack:
 
     Attributes:
         notes: what was corrected.
-        colour: of a colour picture, 0, 1 or 2 to read red, green or blue instead of its brightness.
+        colour: the channel of a colour picture to read (0, 1 or 2 for red, green or blue); None reads the brightness.
     """
 
     series: Series
@@ -49,7 +49,7 @@ class Stack:
 
     @property
     def images(self) -> Images:
-        """Its slices, as drawings reference them."""
+        """The UID and frame index of each slice, by which a SEG or RTSTRUCT references it."""
         return _images(list(self.slices))
 
 
@@ -59,7 +59,7 @@ def select_stack(
     """Find the one volume of a series. Pixels are read only to confirm that two files are copies.
 
     Args:
-        series: of any kind.
+        series: a series of any kind; one without images is refused.
         select: values by the names in `SELECTORS`. Echoes, acquisitions and time points count from 1; -1 is the last.
         drawn: the images that have contours, for the value `DRAWN`.
         crop: keep only the image region of an ultrasound picture.
@@ -237,7 +237,7 @@ def _are_close(first: tuple[float, ...], second: tuple[float, ...], tolerance: f
 
 
 def _fits(each: Slice, other: Slice) -> bool:
-    """Return whether two slices have the same pixels but for a translation."""
+    """Return whether two slices have the same orientation, spacing and size."""
     is_parallel = _are_close(each.frame.orientation, other.frame.orientation, 1e-3)
     has_same_spacing = _are_close(each.frame.spacing, other.frame.spacing, 1e-3 * min(other.frame.spacing, default=0))
     return is_parallel and has_same_spacing and _size(each) == _size(other)

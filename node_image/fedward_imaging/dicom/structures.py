@@ -26,8 +26,8 @@ class Structures:
     """The structures of one file.
 
     Attributes:
-        names: each once.
-        is_automatic: the file marks all of them as made by an algorithm.
+        names: the distinct names of the structures.
+        is_automatic: whether the file marks all structures as made by an algorithm.
         is_prediction: that algorithm is a model of Fedward.
         notes: what deserves a warning about the masks read so far.
     """
@@ -46,15 +46,16 @@ class Structures:
             return frozenset(self._file.drawn_on(name))
 
     def mask(self, name: str, stack: Stack, grid: Grid | None = None) -> NDArray[np.bool_]:
-        """Return a structure (X, Y, Z).
+        """Return the mask (X, Y, Z) of a structure.
 
         Args:
             name: one of `names`.
-            stack: the scan that it was drawn on, or another in the same frame of reference.
-            grid: of the result; by default the stack's.
+            stack: the scan that the structure was drawn on, or another in the same frame of reference.
+            grid: the grid of the returned mask; by default the stack's.
 
         Raises:
-            DicomError: it is damaged, marks no voxel although it is not empty, or lies on slices that are missing.
+            DicomError: the structure is damaged, marks no voxel although it is not empty, or lies on slices that are
+                missing.
         """
         with parsing():
             drawing = self._draw(name, stack)
@@ -106,7 +107,7 @@ def is_redrawn(sources: Collection[Images], stack: Stack) -> bool:
     Outlines that share fewer than half of their slices may instead be the parts of one.
 
     Args:
-        sources: the source images of each of its contours or frames.
+        sources: the source images of each contour or frame of the structure.
         stack: the selected volume.
     """
     positions = _positions(stack)
@@ -133,7 +134,7 @@ def read_structures(header: Header) -> Structures:
     """Open a file of the kind "seg" or "rtstruct".
 
     Raises:
-        DicomError: it is damaged.
+        DicomError: the file is damaged.
     """
     if header.damage:
         raise DicomError(header.damage)

@@ -7,7 +7,7 @@ import re
 _LOST = re.compile(r"[\x00-\x08\x0e-\x1f\x80-\x9f\ufffd]|\?\?|[^\W\d_]\?[^\W\d_]")
 """Control characters, and what programs write in place of a character."""
 _READ_AS_LATIN = re.compile(r"[\xa1-\xff]{3}|^[\xa1-\xff]{2}$|[^\W\d_][\xa1-\xb3\xb6\xb8-\xbf]+[^\W\d_]")
-"""Western languages have neither so many accents in a row, nor signs inside a word."""
+"""Matches text that was wrongly decoded as Latin-1: many accented letters in a row, or symbols inside a word."""
 
 
 def repaired(text: str) -> str:

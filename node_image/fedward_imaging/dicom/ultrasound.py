@@ -13,7 +13,7 @@ _CORNERS = ("RegionLocationMinX0", "RegionLocationMinY0", "RegionLocationMaxX1",
 
 
 class Box(NamedTuple):
-    """Pixels of a picture; `right` and `bottom` lie just outside."""
+    """A rectangle of pixels. `right` and `bottom` are exclusive."""
 
     left: int
     top: int
@@ -49,7 +49,7 @@ def pixel_spacing(file: Attributes) -> tuple[float, ...]:
 
 
 def _image_regions(file: Attributes) -> list[Attributes]:
-    """Leave out Doppler spectra, M-mode, curves and scales."""
+    """Return the 2D image regions of an ultrasound picture, without Doppler spectra, M-mode, curves and scales."""
     return [
         region
         for region in file.items("SequenceOfUltrasoundRegions")

@@ -22,9 +22,9 @@ from fedward_imaging.io.image_file import LUMA
 
 _AIR = -1024
 _GREY_RANGE = 32
-"""Compression and tinted maps make the colours of a grey pixel differ by as much."""
+"""The most by which compression and tinted maps make the red, green and blue of a grey pixel differ."""
 _MARKS_SHARE = 0.005
-"""Coloured callipers and logos cover as much of a grey picture."""
+"""The largest share of a grey picture that coloured callipers and logos cover."""
 
 
 @dataclass(frozen=True, slots=True)
