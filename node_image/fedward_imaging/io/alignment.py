@@ -17,10 +17,10 @@ def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], finding
     """Return a file's values on the axes of another file.
 
     Args:
-        file: what is aligned.
+        file: the file to align.
         reference: the file whose grid counts.
-        names: what to call the two in an error.
-        findings: receives what deserves a warning.
+        names: the names of `file` and `reference` in error messages.
+        findings: the set to which the codes of warnings are added.
 
     Raises:
         RefusedError: AFFINE_MISMATCH, or CASE_UNREADABLE if only one is a single slice.

@@ -15,7 +15,7 @@ DETACHED = (".hdr", ".hdr.gz", ".mhd", ".nhdr", ".seg.nhdr")
 """Headers whose voxels are in other files."""
 
 ENDINGS = (*NIBABEL, *NRRD, *ITK, *PICTURES)
-"""In the order of preference among files that differ only in their ending."""
+"""All readable endings, in the order of preference among files that differ only in their ending."""
 
 _ENDING = re.compile(rf"({'|'.join(map(re.escape, ENDINGS))})\Z")
 _LONGEST_ENDING = max(map(len, ENDINGS))

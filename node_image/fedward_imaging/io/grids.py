@@ -25,7 +25,7 @@ class Grid:
         shape: three numbers; the last is 1 for a 2D file.
         affine: voxel indices to RAS millimetres, 4 × 4.
         is_picture: a 2D PNG, TIFF, JPEG or the like, whose pixels have no size.
-        header: of a NIfTI file, so that a label map gets the same sform, qform and unit.
+        header: the header of a NIfTI file, kept so that a label map gets the same sform, qform and unit.
     """
 
     shape: tuple[int, ...]
@@ -79,7 +79,7 @@ class Grid:
 
 @lru_cache(maxsize=64)
 def _closest_axes(affine: bytes) -> NDArray[np.float64]:
-    """Finding them takes longer than reading a small picture, and all pictures have one affine."""
+    """Return the closest RAS orientation of an affine. It is cached, since all pictures share one affine."""
     return np.asarray(_orientations.io_orientation(np.frombuffer(affine).reshape(4, 4)))
 
 

@@ -45,7 +45,7 @@ class ImageFile:
         values: (X, Y, Z, channels) on the file's own axes, in the stored type unless they are scaled.
         unit: the file's unit of length in millimetres; the affines are already converted.
         qform: NIfTI's second affine, if the file has both.
-        segments: those of a .seg.nrrd file, whose channels are layers.
+        segments: the segments of a .seg.nrrd file, whose channels are layers.
         is_raster: the format has no position in space, such as PNG or TIFF.
         is_colour: the channels are red, green and blue.
         exif_orientation: the EXIF orientation that was applied; 1 is none.
@@ -100,7 +100,7 @@ def border_of(values: NDArray[Any]) -> NDArray[Any]:
 
 
 def millimetres(unit: str) -> float:
-    """Return the length of a unit."""
+    """Return the millimetres in a unit of length, such as "cm"."""
     for length, names in _MILLIMETRES.items():
         if unit.strip().lower().removesuffix("s") in names:
             return length

@@ -18,12 +18,15 @@ from fedward_imaging.io.image_file import ImageFile, check_size, with_four_axes
 from fedward_imaging.io.integrity import check_intact
 
 _READING = threading.Lock()
-"""HDF5, with which ITK also probes other files, is not thread-safe."""
+"""Serialises ITK's reading, because HDF5, with which ITK also probes other files, is not thread-safe."""
 
 
 @contextmanager
 def _reading() -> Iterator[None]:
-    """Restore the locale afterwards: ITK's VTK reader leaves it at C, in which text files are opened as ASCII."""
+    """Hold the lock for ITK, and restore the locale afterwards.
+
+    ITK's VTK reader leaves the locale at C, in which text files are opened as ASCII.
+    """
     with _READING:
         before = locale.setlocale(locale.LC_ALL)
         try:

@@ -15,7 +15,7 @@ from fedward_imaging.io.grids import Affine, Grid, is_invertible, scaled
 from fedward_imaging.io.image_file import ImageFile, check_size, unreadable, with_four_axes
 
 _UNITS = {1: 1e3, 3: 1e-3}
-"""Metres and micrometres, by the lowest three bits of xyzt_units."""
+"""The millimetres in a metre and in a micrometre, by their code in the lowest three bits of xyzt_units."""
 _BEST_COMPRESSION = 1032
 """The highest compression ratio that deflate can reach."""
 _CHUNK_VOXELS = 1 << 19

@@ -19,7 +19,7 @@ from fedward_imaging.io.image_file import ImageFile, Segment, check_size, millim
 
 _LONGEST_HEADER = 16 << 20
 _WIDEST_VALUE = 8
-"""In bytes."""
+"""The size in bytes of NRRD's widest voxel type."""
 _SIGNS = {
     "right-anterior-superior": (1, 1, 1),
     "ras": (1, 1, 1),
@@ -27,7 +27,7 @@ _SIGNS = {
     "las": (-1, 1, 1),
 }
 _LPS = (-1, -1, 1)
-"""Any other space is read as left-posterior-superior, as ITK does."""
+"""The axis signs of left-posterior-superior. As in ITK, they apply to any space that is not in `_SIGNS`."""
 
 
 def read_nrrd(path: Path) -> ImageFile:

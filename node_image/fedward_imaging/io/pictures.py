@@ -95,7 +95,7 @@ def _has_deep_colour(path: Path) -> bool:
 
 
 def _with_black_as_background(indices: NDArray[Any], colours: NDArray[Any]) -> NDArray[Any]:
-    """An encoder that makes up a palette numbers the colours as it likes, so a black border need not have index 0."""
+    """Return a palette mask's indices with a black background as 0, since encoders may give black any index."""
     is_black = np.asarray(~colours.any(axis=2))
     is_on_black = border_of(is_black).mean() > 0.5
     if not is_on_black or not indices[is_black].all() or indices.all():

@@ -23,7 +23,7 @@ def write_labels(path: Path, labels: NDArray[Any], grid: Grid) -> None:
     Args:
         path: ends in .nii.gz or .nii; for a single slice, it may end in .png.
         labels: (X, Y, Z) on the closest RAS axes, from 0 to 65535.
-        grid: of the scan's file.
+        grid: the grid of the scan's file.
 
     Raises:
         ValueError: the labels or the ending do not fit the grid.
