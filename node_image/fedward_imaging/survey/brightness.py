@@ -13,9 +13,9 @@ from fedward_protocol.datasets.comparison import Difference, listed
 from fedward_protocol.datasets.notices import NoticeCode
 
 _CELLS = 8
-"""Along each side of a picture."""
+"""The number of cells along each side of a picture's brightness pattern."""
 _OPPOSITE = -0.6
-"""The correlation of two sites' patterns from which one is the other's negative. By chance it is 0 ± 0.13."""
+"""Below this correlation of two sites' patterns, one is the other's negative. By chance it is 0 ± 0.13."""
 
 Pattern = NDArray[np.float32]
 

@@ -25,7 +25,7 @@ from fedward_protocol.reasons import RefusedError
 
 _PLAIN_TARGETS = re.compile("label|class|target|category|diagnosis|finding|grade|stage|subtype")
 _FEWEST_PATIENTS = 10
-"""With fewer, validation has two patients of a class at most."""
+"""A class with fewer patients gets a warning, because validation then has at most two of them."""
 
 Members = Sequence[tuple[Case, str]]
 """Cases with their patients."""
@@ -45,7 +45,7 @@ def shareable_targets(folder: Folder) -> tuple[str, ...]:
 
 
 def without_rare_findings(folder: Folder, targets: Sequence[str], members: Members, min_cases: int) -> tuple[str, ...]:
-    """Leave out the targets that are named after what the cells of only a few patients list."""
+    """Leave out the targets that are findings of too few patients to be named outside the site."""
 
     def may_be_named(target: str) -> bool:
         return _may_be_named(_by_class(target, members).get(PRESENT, []), min_cases)
@@ -70,7 +70,7 @@ def classes_beside(root: Path, layout: str) -> Folder | None:
 
 
 def classes_beside_masks(folder: Folder, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
-    """Return the targets of a folder as `classes_beside` reads it, and the cases with masks with their classes."""
+    """Return the targets to count in a folder from `classes_beside`, and `members` with their classes filled in."""
     # The table may join cases that count as different patients for segmentation, and the reverse.
     joined = with_common_patients(
         [replace(case, patient=case.patient or case.name) for case in folder.cases],
@@ -86,7 +86,7 @@ def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> t
     """Count the cases of each class.
 
     Args:
-        targets: those to count.
+        targets: the names of the targets to count.
         members: all cases of the statistics, whose number leaves the site too.
         min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
     """
@@ -127,7 +127,10 @@ def _patients(members: Members) -> int:
 
 
 def _may_be_named(members: Members, min_cases: int) -> bool:
-    """What one patient alone has may be an identifier or free text, whatever the policy allows."""
+    """Return whether a class has enough patients for its name to leave the site.
+
+    A value that only one patient has may be an identifier or free text, whatever the policy allows.
+    """
     return not min_cases or not is_small_group(_patients(members), max(min_cases, 2))
 
 

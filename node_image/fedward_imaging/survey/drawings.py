@@ -16,7 +16,7 @@ from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.slice_gaps import has_skipped_slices
 
 _RIM = 3
-"""Voxels around a label with which it is compared."""
+"""The width in voxels of the rim around a label with which its intensity is compared."""
 _SAMPLE = 5000
 _FEWEST_VOXELS = 30
 _ENCLOSED_BY_THIN_LINE = 1.5
@@ -26,14 +26,14 @@ _ENCLOSED_BY_ANY_LINE = 10
 
 @dataclass(frozen=True, slots=True)
 class Drawing:
-    """One label of a scan.
+    """Measurements of how one label is drawn on a scan.
 
     Attributes:
-        blank_share: of its voxels, in slices that have one value throughout.
-        skips_slices: it has repeated empty slices between drawn ones.
-        is_outline: it is a closed line around unlabelled voxels.
-        medians: its intensity in each channel; none if it is tiny.
-        contrasts: likewise, the chance that one of its voxels is brighter than one around it.
+        blank_share: the share of the label's voxels in slices where the scan has one value throughout.
+        skips_slices: whether the label repeatedly has empty slices between drawn ones.
+        is_outline: whether the label is a closed line around unlabelled voxels.
+        medians: the median intensity under the label in each channel; empty if the label is tiny.
+        contrasts: for each channel, the chance that a labelled voxel is brighter than one around the label.
     """
 
     blank_share: float
@@ -75,13 +75,16 @@ def _some(values: NDArray[np.float32]) -> NDArray[np.float32]:
 
 
 def _chance_of_brighter(inside: NDArray[np.float32], around: NDArray[np.float32]) -> float:
-    """Ranks do not depend on the scale of a scan, which differs widely in MRI."""
+    """Return the probability that a value of `inside` exceeds one of the sorted values `around`.
+
+    Ranks do not depend on the scale of a scan, which differs widely in MRI.
+    """
     ranks = np.searchsorted(around, inside, "left") + np.searchsorted(around, inside, "right")
     return float(ranks.mean() / 2 / len(around))
 
 
 def _is_outline(mask: NDArray[np.bool_], labels: NDArray[np.uint16]) -> bool:
-    """Judge three slices along each axis; most of those along one must show an outline."""
+    """Return whether a mask is an unfilled outline in most of three sampled slices along some axis."""
     for axis in [2] if mask.shape[2] == 1 else range(3):
         slices, label_slices = np.moveaxis(mask, axis, 0), np.moveaxis(labels, axis, 0)
         drawn = np.flatnonzero(slices.any(axis=(1, 2)))

@@ -13,11 +13,11 @@ from scipy import special
 _PICTURE_GRID = (32, 32, 1)
 _VOLUME_GRID = (20, 20, 20)
 _SAMPLES_IN_CELL = 4
-"""Along each axis."""
+"""The number of voxels that are sampled along each axis of a grid cell."""
 _FEWEST_PATIENTS = 8
 _MOST_CASES = 500
 _CHANCE = 1e-4
-"""Of a false alarm for each alternative, even if the scans show nothing of what is labelled."""
+"""The probability of a false alarm for each alternative placement, even if the scans do not show what is labelled."""
 
 AXES = {2: ("left-right", "top-bottom"), 3: ("left-right", "front-back", "foot-head")}
 
@@ -39,7 +39,10 @@ def measure_edges(image: NDArray[np.float32], foreground: NDArray[np.bool_]) -> 
 
 
 def better_fit(edges: Sequence[Edges], patients: Sequence[str]) -> str | None:
-    """Return in words how the masks fit far better than they do now, or None. Cases are in the order of their names."""
+    """Describe the change, such as mirroring, that would make the masks fit far better; None if there is none.
+
+    The cases must be in the order of their names.
+    """
     _, groups = np.unique(patients[:_MOST_CASES], return_inverse=True)
     sizes = np.bincount(groups)
     if len(sizes) < _FEWEST_PATIENTS:
@@ -78,7 +81,10 @@ def _strength(values: NDArray[Any]) -> NDArray[np.float64]:
 
 
 def _peculiar(maps: Sequence[NDArray[np.uint8]]) -> _Maps:
-    """Scale to length 1 what each map has beyond the mean. A frame or a skull is in all, and would fit any mask."""
+    """Subtract the mean of all edge maps from each, and scale the result to length 1.
+
+    A frame or a skull is in every scan, and would fit any mask.
+    """
     stack = np.array(maps, np.float32)
     stack -= stack.mean(axis=0)
     stack -= stack.mean(axis=(1, 2, 3), keepdims=True)

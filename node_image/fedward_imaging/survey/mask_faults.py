@@ -20,12 +20,15 @@ from fedward_protocol.datasets.notices import NoticeCode
 _MOST_IN_BLANKS = 0.1
 _FEWEST_TO_COMPARE = 8
 _DEVIATIONS = 6
-"""Standard deviations, estimated from the median one, by which a case must differ from the median case."""
+"""An outlier is this many standard deviations from the median, as estimated from the median absolute deviation."""
 _RELIABLE_CONTRAST = 0.4
-"""Beyond 0.5, in the median case. A label with less, such as a lesion in ultrasound, may rightly have none."""
+"""How far a label's median contrast must be from 0.5 for a case without contrast to be suspect.
+
+A label with less, such as a lesion in ultrasound, may rightly have none.
+"""
 _FAINT_CONTRAST = 0.15
 _LEAST_HOUNSFIELD = 150
-"""A contrast agent changes most organs by less."""
+"""The smallest unusual difference in a label's Hounsfield units. A contrast agent changes most organs by less."""
 _LOOK = "Look at these cases on the page of fedward data check --html."
 _DECLARE_SKIPPED = 'If only some slices were drawn, add this line to dataset.json: "emptySlices": "undrawn"'
 _DRAW_ALL_LABELS = "These slices have another label, so they count as drawn. Draw all labels on the same slices."

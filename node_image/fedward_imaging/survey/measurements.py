@@ -26,14 +26,14 @@ _SPECK = 0.02
 """Share of a label's largest piece below which another piece can be a slip in drawing."""
 _SPECK_VOXELS = 8
 _GAP_VOXELS = 2
-"""A slip is that tiny, or that close to the largest piece. Any other piece may be a second lesion."""
+"""A piece of at most `_SPECK_VOXELS`, or within this many voxels of the largest, is a slip and no second lesion."""
 
 
 class Scale(Enum):
-    """What the values of a channel are, if it is a CT."""
+    """How the values of a channel relate to Hounsfield units."""
 
     HOUNSFIELD = auto()
-    """With air near -1000 and soft tissue near 0."""
+    """Hounsfield units with air near -1000 and soft tissue near 0."""
     PLAUSIBLE = auto()
     """Hounsfield units without air, as in a crop."""
     RAISED = auto()
@@ -68,12 +68,12 @@ class Channel:
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """One label of a scan.
+    """The shape of one label in a scan.
 
     Attributes:
-        is_one_piece: whether it has no second connected component, apart from specks.
+        is_one_piece: whether the label is one connected component, apart from specks.
         thickness: mean length of a straight line through it, in millimetres, along the finest axes.
-        kept_dice: at each of `COARSENINGS` along those axes.
+        kept_dice: the Dice of the mask with itself after downsampling those axes by each of `COARSENINGS`.
     """
 
     is_one_piece: bool
@@ -83,19 +83,19 @@ class Shape:
 
 @dataclass(frozen=True, slots=True)
 class Measurement:
-    """One scan. Lengths are in millimetres, with two axes for a 2D image.
+    """The measurements of one scan. Lengths are in millimetres, with two axes for a 2D image.
 
     Attributes:
-        extent: of the box around the non-zero voxels.
+        extent: the size of the bounding box of the non-zero voxels.
         nonzero_fraction: share of the scan in that box.
         overlapping: whether labels share more voxels than organs that touch.
-        voxels: of each label (labels).
+        voxels: the number of voxels of each label (labels).
         centres: mean position of each label (labels, 3).
-        spreads: standard deviation of its position (labels, 3).
-        shapes: of each label; None where the scan lacks it.
-        drawings: of the labels to learn that the scan has.
-        edges: None if there are no labels to learn.
-        equal_channels: pairs of their positions.
+        spreads: standard deviation of each label's voxel positions (labels, 3).
+        shapes: the shape of each label; None where the scan lacks the label.
+        drawings: how each label to learn is drawn, for the labels that the scan has.
+        edges: coarse edge maps of the scan and its labels; None if there are no labels to learn.
+        equal_channels: the pairs of indices of identical channels.
         has_gaps: whether slices between drawn ones count as undrawn.
     """
 
@@ -118,10 +118,10 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
     """Measure a scan.
 
     Args:
-        scan: with the channels to measure.
+        scan: the scan, with only the channels to measure.
         labels: names of the labels to locate.
-        targets: those within which intensities are measured.
-        quantiles: how many to keep of each distribution.
+        targets: names of the labels within which intensities are measured.
+        quantiles: the number of quantiles to keep of each intensity distribution.
     """
     dimensions = 2 if scan.labels.shape[2] == 1 else 3
     spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)

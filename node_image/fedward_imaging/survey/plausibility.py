@@ -26,11 +26,14 @@ _NOT_HOUNSFIELD = {
 }
 _SMALLEST_VOLUME = 2.0
 _LARGEST_VOLUME = 3000.0
-"""Millimetres along the longest edge. A body measured in metres or micrometres lies outside these limits."""
+"""The largest plausible edge of a volume in millimetres. A header with the wrong unit falls outside the limits."""
 _FEWEST_TO_COMPARE = 4
 _FAR_MORE = 5
 _MOST = 2 / 3
-"""Of a scan. A large lesion can fill over half of an ultrasound picture, at ten times the median."""
+"""The share of a scan above which a label counts as covering most of it.
+
+A large lesion can fill over half of an ultrasound picture, at ten times the median.
+"""
 _MASK_VALUES = 3
 
 _Cases = Sequence[MeasuredCase]
@@ -141,7 +144,7 @@ def _size_in_voxels(measurement: Measurement) -> float:
 
 
 def _masks_among_scans(cases: _Cases) -> Iterator[Notice]:
-    """Find images with only a few values among others."""
+    """Warn about scans that have only two or three values, as masks do, unless all scans are like that."""
 
     def has_few_values(channel: Channel) -> bool:
         quantiles = channel.whole.quantiles

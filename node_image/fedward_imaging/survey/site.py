@@ -52,7 +52,7 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 _QUANTILES = 200_000
-"""Kept of a channel's distribution by all cases together, as far as the limits for one case allow."""
+"""The total number of quantiles kept per channel. The cases share them, within the two limits below."""
 _FEWEST_QUANTILES = 200
 _MOST_QUANTILES = 2000
 
@@ -72,15 +72,15 @@ class Survey:
 
     Attributes:
         inspection: counts of cases.
-        statistics: of the cases for training and validation; None if they are too few.
+        statistics: the aggregates over the training and validation cases; None if these are too few.
         notices: warnings.
         problems: why cases cannot be used.
         sides: the cases that a job uses, each with "training" or "validation".
-        patients: of the usable cases.
+        patients: the number of patients with a usable case.
         small_groups: codes of the notices and problems that too few patients have, or lack, to be shared.
-        account: how its files and columns were understood.
-        opted_out: patients who are left out because of the opt-outs; None without a list.
-        brightness: where its pictures are bright; it stays at the site too.
+        account: how the data set's files and columns were understood.
+        opted_out: the number of patients who are left out because they opted out; None without a list of opt-outs.
+        brightness: the mean brightness pattern of the pictures, which stays at the site too.
         set_aside: the number of cases that a person has set aside.
         declared_tests: the number of usable cases that the data set holds out for testing.
     """
@@ -119,13 +119,13 @@ def survey(
 
     Args:
         root: the data set's folder.
-        data: a job's section. Unless it sets `modalities`, all channels are read.
+        data: a job's `data` section. Unless it sets `modalities`, all channels are read.
         layout: as `data.format`, which takes precedence unless it is auto.
-        seed: of the split.
+        seed: the random seed of the split.
         threads: number of cases read at a time; the result does not depend on it.
         min_cases: no value in the statistics is taken over fewer patients; 0 if they stay at the site.
         targets: the columns to predict.
-        task: reads the labels; by default the one that a job with these targets has.
+        task: the task for which the labels are read; by default the one that a job with these targets has.
         any_task: without `targets`, survey a folder that has no masks for classification, and also count the classes
             of one that has.
         progress: called with the number of all cases after each one that was measured.

@@ -35,7 +35,7 @@ def draw_slices(scan: Scan, channel: int | Sequence[int], colours: Mapping[str, 
     Args:
         scan: a volume, or a 2D image, which gives one slice.
         channel: its index, or those of red, green and blue.
-        colours: of the labels to outline, by name.
+        colours: the colour of each label to outline, by the label's name.
     """
     spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
     is_flat = scan.labels.shape[2] == 1

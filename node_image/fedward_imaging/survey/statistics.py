@@ -44,8 +44,8 @@ def summarise(
 
     Args:
         folder: the data set.
-        channels: those that were measured.
-        cases: all 2D or all 3D.
+        channels: the names of the measured channels.
+        cases: the measured cases, which are all 2D or all 3D.
         min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
         targets: the counts of classes.
 
@@ -167,7 +167,7 @@ def _has_pieces(case: MeasuredCase, index: int) -> bool:
 
 
 def _may_be_named(folder: Folder, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
-    """A name that comes from the files of few patients may be that of one of them."""
+    """Return whether a label's name may leave the site. One from the files of few patients may be a patient's."""
     holders = folder.named_by.get(name)
     return holders is None or _patients(case for case in cases if case.name in holders) >= min_cases
 
@@ -192,7 +192,7 @@ def _sided_axes(cases: Sequence[MeasuredCase], min_cases: int) -> tuple[int, ...
 
 
 def lies_before(measurement: Measurement, labels: list[int]) -> NDArray[np.bool_]:
-    """Return whether one label lies clear of another, and mainly along that axis: (labels, labels, 3)."""
+    """Return at [a, b, axis] whether label a lies clearly before label b, mainly along that axis."""
     centres = measurement.centres[labels]
     spreads = measurement.spreads[labels]
     offsets = centres[None] - centres[:, None]
