@@ -28,7 +28,7 @@ _EVICTION_SHARE = 0.2
 """The share of a disk that stays free in a pod; a kubelet evicts pods below 15 %."""
 _MEMORY_SHARE = 0.25
 _ROOM_PER_BYTE = 2.2
-"""The cache takes half of a volume, of which the file system needs a part."""
+"""The bytes of volume needed per cached byte. The cache takes half of a volume, and the file system a part."""
 _ENDING = ".case"
 
 _log = logging.getLogger(__name__)
@@ -40,7 +40,7 @@ def is_cached(position: int, rate: float) -> bool:
 
 
 class _Disk:
-    """The cache's room on one disk, and its file without a name there.
+    """The cache's space on one disk, and its anonymous temporary file there.
 
     Attributes:
         used: the bytes that the cache has on this disk.
@@ -76,7 +76,7 @@ def _is_pod() -> bool:
 
 
 class Cache:
-    """Arrays in one file without a name, so that no patient data stays behind, however the process ends.
+    """Stores arrays in an anonymous file, so that no patient data stays behind, however the process ends.
 
     Only on a state volume does a case with a key get a file of its own, which outlasts the process.
 
@@ -84,7 +84,7 @@ class Cache:
     What is free is read for each case, because the sites of a local run share it.
 
     Args:
-        folder: on the disk to use; None for that of temporary files.
+        folder: a folder on the disk to use; None for the folder of temporary files.
     """
 
     def __init__(self, folder: Path | None = None) -> None:
@@ -110,7 +110,10 @@ class Cache:
     def keep(
         self, arrays: Arrays, key: str = "", facts: Mapping[str, Any] | None = None
     ) -> Callable[[], Arrays] | None:
-        """Store arrays and return what reads them; None if there is no room. `find` returns the facts by the key."""
+        """Store arrays and return a function that reads them; None if there is no room.
+
+        On a state volume, `find(key)` returns the arrays and `facts` after a restart.
+        """
         nbytes = sum(each.nbytes for each in arrays.values())
         with self._lock:
             for disk in (each for each in self._disks if each.has_room(nbytes)):
@@ -136,7 +139,7 @@ class Cache:
         return f"provide {gib} GiB of free space in {self._folder}{limit}"
 
     def find(self, key: str) -> tuple[Callable[[], Arrays], dict[str, Any]] | None:
-        """Return what reads the arrays of an earlier process, and their facts. A damaged file is deleted."""
+        """Return the reader and facts of a case that an earlier process cached, or None. A damaged file is deleted."""
         if key not in self._sizes:
             return None
         found = open_case(self._path(key))
@@ -145,7 +148,7 @@ class Cache:
         return found
 
     def keep_only(self, keys: Collection[str]) -> None:
-        """Delete the files of all other cases, such as those of patients who have opted out."""
+        """Delete the cached files of cases that are not in `keys`, such as those of patients who have opted out."""
         for key in self._sizes.keys() - keys:
             self._delete(key)
 

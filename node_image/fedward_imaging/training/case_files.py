@@ -38,13 +38,13 @@ def lasting_folder() -> Path | None:
 
 
 def delete_lasting_cases() -> None:
-    """Delete all of them."""
+    """Delete the folder of prepared cases on the state volume, if there is one."""
     if folder := lasting_folder():
         shutil.rmtree(folder, ignore_errors=True)
 
 
 def write_arrays(file: IO[bytes], start: int, arrays: Arrays) -> tuple[Places, int]:
-    """Write arrays at the end of a file, from `start` on; return their places from there, and their length."""
+    """Write arrays to a file from the offset `start`; return their places relative to it, and their total bytes."""
     length = 0
     places = {}
     for name, values in arrays.items():
@@ -63,7 +63,7 @@ def map_arrays(file: IO[bytes], start: int, length: int, places: Places) -> Arra
 
 
 def write_case(path: Path, arrays: Arrays, facts: Mapping[str, Any]) -> Callable[[], Arrays]:
-    """Write a case with some facts about it, and return what reads its arrays.
+    """Write a case's arrays and facts to a file, and return a function that reads the arrays.
 
     Raises:
         OSError: the disk is full; no file stays.
@@ -82,7 +82,7 @@ def write_case(path: Path, arrays: Arrays, facts: Mapping[str, Any]) -> Callable
 
 
 def open_case(path: Path) -> tuple[Callable[[], Arrays], dict[str, Any]] | None:
-    """Return what reads a case's arrays, and its facts; None if the file is missing or damaged."""
+    """Return a function that reads a case's arrays, and the case's facts; None if the file is missing or damaged."""
     try:
         with path.open("rb") as file:
             end = file.seek(-2 * _NUMBER.size, os.SEEK_END)

@@ -18,7 +18,7 @@ _log = logging.getLogger(__name__)
 
 
 class Checkpoint:
-    """The state of a round, from which a killed program continues; a state of anything else is not used.
+    """The state of a round, from which a killed program continues. A stored state with another key is ignored.
 
     Args:
         path: the file.

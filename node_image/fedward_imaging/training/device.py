@@ -105,7 +105,8 @@ def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool])
     """Return the sign that this process was allocated a GPU; None without one.
 
     Args:
-        environment: NVIDIA's device plugin names the GPUs in it; "all" comes from an image and allocates none.
+        environment: the environment variables. NVIDIA's device plugin names the GPUs there; "all" comes from an image
+            and allocates none.
         exists: returns whether a file exists.
     """
     if environment.get("CUDA_VISIBLE_DEVICES") in ("", "-1"):  # hidden on purpose
@@ -120,7 +121,7 @@ def thread_count(environment: Mapping[str, str], cores: int, quota: str) -> int:
     """Return the number of threads; torch by itself counts the machine's cores, not the container's.
 
     Args:
-        environment: OMP_NUM_THREADS in it takes precedence.
+        environment: the environment variables, of which OMP_NUM_THREADS takes precedence.
         cores: CPUs that this process may be scheduled on.
         quota: contents of the control group's cpu.max ("max 100000" or "250000 100000"), or nothing.
     """

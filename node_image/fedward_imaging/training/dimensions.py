@@ -27,13 +27,13 @@ def needs_volumes(plan: Plan) -> bool:
 
 
 def unsuitable_kind(shape: Sequence[int], plan: Plan) -> Kind | None:
-    """Return what a scan with three axes is, if the model is for the other kind."""
+    """Return whether a scan is a "volume" or a "2D image" if the model cannot take that kind; otherwise None."""
     if shape[2] > 1:
         return "volume" if len(plan.training.patch) == 2 else None
     return "2D image" if needs_volumes(plan) else None
 
 
 def check_dimensions(shape: Sequence[int], plan: Plan) -> None:
-    """Raise CASE_UNREADABLE if a scan is of the other kind than the model."""
+    """Raise CASE_UNREADABLE for a volume if the model takes 2D images, and the reverse."""
     if kind := unsuitable_kind(shape, plan):
         raise RefusedError(Reason.CASE_UNREADABLE, _REFUSALS[kind])

@@ -14,7 +14,7 @@ def freeze(network: torch.nn.Module, model: Model) -> None:
     """Stop the gradients of the parameters that `model.trainable` leaves out.
 
     Raises:
-        RefusedError: NETWORK_INVALID if none is left.
+        RefusedError: NETWORK_INVALID if no trainable parameter is left.
     """
     frozen = set(network.parameters())
     for name, parameter in network.named_parameters(remove_duplicate=False):

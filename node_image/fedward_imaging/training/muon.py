@@ -16,7 +16,7 @@ from torch.optim.adamw import adamw
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOMENTUM = 0.9
-"""Lower than usual, because the optimiser is reset in each short round."""
+"""The momentum is lower than usual, because the optimiser is reset in each short round."""
 _STEP_SIZE = 0.4
 """Root mean square of a kernel's step at a learning rate of 1, so that AdamW's rates apply (Liu et al., 2025)."""
 _POLYNOMIAL = (3.4445, -4.7750, 2.0315)
@@ -45,9 +45,9 @@ class Muon(torch.optim.Optimizer):
     """Moves each kernel equally far in all directions of its gradient, also in those that few crops show.
 
     Args:
-        groups: of parameters, as torch takes them.
-        kernels: those of the parameters whose steps are orthogonalised.
-        lr: of the groups that have none of their own.
+        groups: the parameter groups, as torch takes them.
+        kernels: the parameters whose steps are orthogonalised. All others take AdamW's steps.
+        lr: the learning rate of the groups that have none of their own.
         weight_decay: decoupled, as in AdamW.
         fused: whether to use torch's fused AdamW.
     """

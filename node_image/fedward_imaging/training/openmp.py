@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 
 _SPINS = "3000"
-"""With libgomp's 300,000, a step on two threads takes six times as long as soon as one core is busy."""
+"""How often an idle OpenMP thread spins before it sleeps.
+
+With libgomp's 300,000, a step on two threads takes six times as long as soon as one core is busy.
+"""
 
 
 def limit_spinning() -> None:
-    """Set the limit for this process and those that it starts, unless the user has one. Call it before torch loads."""
+    """Set GOMP_SPINCOUNT for this process and its children, unless the user has a setting. Call before torch loads."""
     if "OMP_WAIT_POLICY" not in os.environ:
         os.environ.setdefault("GOMP_SPINCOUNT", _SPINS)

@@ -18,9 +18,9 @@ from fedward_protocol.plan.scaling import normalization_of
 _SPACING_RATIO = 4.0
 """Resampling evens out the usual differences between protocols, which stay below this factor."""
 _LEAST_SHARE = 0.1
-"""Of a scan's values, without its background, that a window must hold."""
+"""The smallest share of a scan's voxels, without the background, that must lie within the intensity window."""
 _LEAST_SPAN = 0.02
-"""Of a window that a scan's values must span."""
+"""The smallest share of the intensity window that a scan's values must span."""
 
 
 def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64] | None, plan: Plan) -> list[str]:
@@ -28,7 +28,7 @@ def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64] | N
 
     Args:
         image: (channels, X, Y, Z), as it was read.
-        spacing: in millimetres, with as many axes as the model; None for a model that takes any.
+        spacing: the voxel size in millimetres, with as many axes as the model; None for a model that takes any spacing.
         plan: the job that trained the model.
     """
     names = wanted_channels(plan.data)

@@ -20,7 +20,7 @@ _log = logging.getLogger(__name__)
 
 
 class PredictionDevice:
-    """Chooses the first GPU if it passes the check, and changes to the CPU when its memory runs out.
+    """Chooses the first GPU if PyTorch can compute on it, and changes to the CPU when its memory runs out.
 
     Args:
         warn: receives the reason why a GPU is not used. Without it, the reason is logged.

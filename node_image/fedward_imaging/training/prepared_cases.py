@@ -82,7 +82,7 @@ class PreparedCases(Generic[T]):
     Args:
         plan: the job.
         cache_folder: as for `Cache`, or a cache whose room is shared with other arrays.
-        footprint: estimates what a case takes.
+        footprint: estimates the memory that a case takes.
         prepare: makes the arrays of a case.
         wrap: makes what is kept of a case, from its reader and its arrays. It must not hold on to the arrays.
     """
@@ -110,7 +110,7 @@ class PreparedCases(Generic[T]):
             _log.warning("the cache has no room for %d cases, which slows training; %s", count, self._cache.remedy())
 
     def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
-        """Check and prepare the cases of a folder. The cache keeps no case of an earlier process but these.
+        """Check and prepare the cases of a folder, and delete cached cases that are no longer in use.
 
         Raises:
             RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is prepared.
@@ -149,7 +149,7 @@ class PreparedCases(Generic[T]):
             return self._prepare(folder, read_case(folder, case, self._channels))
 
     def _keys_of(self, folder: Folder, cases: Sequence[Case]) -> list[str]:
-        """Return digests that change with everything that a prepared case depends on; "" where none can last."""
+        """Return each case's cache key, a digest of all that it depends on; "" if it cannot outlast the process."""
         # A researcher's own code may load several times or in several processes, which would delete each other's files.
         if not (self._cache.is_lasting and self._plan.model.is_built_in):
             return [""] * len(cases)

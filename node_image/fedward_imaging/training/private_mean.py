@@ -23,9 +23,10 @@ def private_mean(parts: Iterable[Floats], bound: float, noise: Noise, model: Ite
 
     Args:
         parts: the patients' arrays, of which only one is held at a time.
-        bound: the length to which each is clipped.
-        noise: is added to their sum.
-        model: the tensors that the site received, beside which the noise must not be rounded away.
+        bound: the L2 norm to which each patient's array is clipped.
+        noise: the mechanism that adds noise to the sum.
+        model: the tensors that the site received. Their largest value is passed to `noise`, so that rounding does not
+            remove the noise.
     """
     total: Floats = np.zeros(())
     patients = 0

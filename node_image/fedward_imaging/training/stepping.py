@@ -18,7 +18,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 _MOST_OVERFLOWS = 10
 """Steps in a row that may be skipped in float16."""
 _LEAST_SCALE = 1.0
-"""A gradient that overflows even without a factor on its loss is given up."""
+"""The smallest loss scale. A step whose gradient overflows even at this scale is skipped."""
 
 
 class Precision:
@@ -70,10 +70,9 @@ def build_optimizer(
     """Return an optimiser without history: local momentum is reset each round (Li et al., 2019).
 
     Args:
-        network: to train.
-        groups: of its parameters, as torch takes them.
-        training: names the optimiser.
-        learning_rate: of the groups that have none of their own.
+        groups: the network's parameter groups, as torch takes them.
+        training: the job's training settings, which name the optimiser.
+        learning_rate: the learning rate of the groups that have none of their own.
         is_fused: whether to use torch's fused implementation.
     """
     options: dict[str, Any] = {"lr": learning_rate, "weight_decay": training.optimizer.weight_decay}
@@ -94,11 +93,10 @@ class Stepper:
     skipped, and changes neither the network nor the scale.
 
     Args:
-        network: to train.
-        optimizer: with the learning rates that the warm-up ends at.
-        precision: of the network's forward pass.
-        training: with the length of the warm-up.
-        steps: how many remain in the round.
+        optimizer: the optimiser, set to the learning rates at which the warm-up ends.
+        precision: the precision of the network's forward pass.
+        training: the job's training settings, which give the length of the warm-up.
+        steps: the number of steps that remain in the round.
         largest_gradient: the norm to which `step` clips the gradient; None leaves it.
     """
 
@@ -138,10 +136,10 @@ class Stepper:
         compute_loss: Callable[[], torch.Tensor],
         penalty: Callable[[], torch.Tensor | float] | None = None,
     ) -> float | None:
-        """Take the round's step of this number, from 1.
+        """Take one optimiser step.
 
         Args:
-            number: for the warm-up.
+            number: the step's number in the round, from 1, which sets the learning rate during the warm-up.
             compute_loss: runs the network on the step's batch; called again if the step is repeated.
             penalty: returns a term that is minimised with the loss, but not reported.
 

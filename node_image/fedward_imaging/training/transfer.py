@@ -18,9 +18,9 @@ def copy_ahead(
     """Yield the items in their order, with their tensors on a device.
 
     Args:
-        items: pairs of anything and of tensors in main memory.
-        device: a CPU needs no copies, so nothing is read ahead for it.
-        ahead: so many further items are on their way when one is yielded.
+        items: pairs of a value that is passed through and of tensors in main memory.
+        device: the target device. For a CPU, nothing is copied or read ahead.
+        ahead: the number of further items that are being copied when one is yielded.
     """
     ahead = 0 if device.type == "cpu" else ahead
     started: deque[tuple[T, _Copy]] = deque()
