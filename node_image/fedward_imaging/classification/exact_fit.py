@@ -27,7 +27,7 @@ _CHANGES = "solver.changes"
 
 _MEMORY = 32
 _LONGEST_STEP = 0.5
-"""Euclidean length. Secure aggregation accepts changes of up to 1 in a tensor of zeros."""
+"""The largest Euclidean length of a step. Secure aggregation accepts changes of up to 1 in a tensor of zeros."""
 _SHORTEST_STEP = 1e-6
 """Shorter steps change the gradient by little more than its rounding errors."""
 _OVERSHOOT = 0.9
@@ -35,7 +35,7 @@ _OVERSHOOT = 0.9
 
 
 def first_tensors(features: int, logits: int) -> Tensors:
-    """Return the first model."""
+    """Return the initial tensors of the head and of the solver."""
     shape = (logits, features + 1)
     solver = {name: np.zeros(shape, np.float32) for name in (GRADIENT, _ANCHOR, _ANCHOR_GRADIENT)}
     memory = {name: np.zeros((_MEMORY, *shape), np.float32) for name in (_STEPS, _CHANGES)}
@@ -49,12 +49,14 @@ def penalty_in(round_number: int, rounds: int, penalties: Sequence[float]) -> fl
 
 
 class ExactFit:
-    """One site's part. It minimises the mean cross-entropy plus penalty / 2 × the squared weights, without the bias.
+    """One site's part of the L-BFGS fit of a linear head.
+
+    It minimises the mean cross-entropy plus penalty / 2 × the squared weights, without the bias.
 
     Args:
-        features: of the training cases, (cases, features).
-        classes: theirs.
-        counts: logits of each target.
+        features: the features of the training cases, (cases, features).
+        classes: the class indices of the training cases, (cases, targets).
+        counts: the number of logits of each target.
     """
 
     def __init__(self, features: Floats, classes: Classes, counts: Sequence[int]) -> None:
@@ -129,7 +131,7 @@ def _largest_curvature(point: Floats) -> float:
 
 
 def _is_possible(step: Floats, change: Floats) -> bool:
-    """Return whether a convex loss can change its gradient so. It need not if a site was missing or added noise."""
+    """Return whether a step and its change of gradient fit a convex loss. A missing site or noise can break this."""
     curvature = float(np.vdot(step, change))
     is_measurable = np.linalg.norm(step) > _SHORTEST_STEP and curvature > 0
     return bool(is_measurable and np.vdot(change, change) <= _largest_curvature(step) * curvature)

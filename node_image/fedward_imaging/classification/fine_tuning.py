@@ -24,7 +24,7 @@ from fedward_protocol.classifier import logit_counts
 from fedward_protocol.plan import Plan, Training, generator
 
 _NEW_LAYERS_RATE = 20
-"""The learning rate of attention and head, which start without training, over that of the backbone."""
+"""The learning rate of the untrained attention and head, as a multiple of the backbone's."""
 _LARGEST_GRADIENT = 1.0
 
 

@@ -21,7 +21,7 @@ GRADIENT = "solver.gradient"
 """A site submits its own gradient here, and receives the mean over all sites' cases."""
 
 _LEAST_VARIANCE = 1e-3
-"""The floor for features whose mean square is 1, so that a constant one is not divided by its rounding errors."""
+"""The floor of a feature's variance, so that a constant feature is not divided by its rounding errors."""
 
 
 def first_head(features: int, logits: int) -> Tensors:

@@ -16,7 +16,7 @@ from fedward_protocol.prediction_checks import why_uncalibrated
 from fedward_protocol.profiles import VALIDATION_PROFILE
 
 _DEFAULT_LIMIT = 2.0
-"""The mean distance of the training scans is 1."""
+"""The distance above which a scan is unfamiliar, without calibration. The training scans' mean distance is 1."""
 _UNCALIBRATED = "not calibrated: the limit for scans of another kind, which is twice the training scans' mean distance"
 
 
@@ -31,7 +31,7 @@ def calibrate_head(tensors: head.Tensors, validation: Sequence[Floats]) -> None:
 
 
 def check_of_head(tensors: head.Tensors, plan: Plan) -> ScanCheck:
-    """Return the check of a linear head. It takes the features of one scan."""
+    """Return the check for unfamiliar scans of a linear head. The check takes the features of one scan."""
     if head.SQUARES not in tensors:
         return ScanCheck.impossible(why_uncalibrated(plan))
     # Each case's features have a mean square of 1, and so has any mean of them.

@@ -41,7 +41,7 @@ class _Prediction:
 def check_classes(
     logits_of: Callable[[Example[Any]], Floats], plan: Plan, cases: Iterable[Listed[Example[Any]]], min_cases: int = 0
 ) -> tuple[list[Doubt], Evidence]:
-    """Return the doubt about each case, and the evidence about the site.
+    """Return how doubtful each case's label is, and how well the site's labels agree with the model.
 
     The agreement leaves out classes of fewer than `min_cases` patients, for which the gateway would withhold it.
 

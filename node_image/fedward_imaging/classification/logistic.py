@@ -17,7 +17,7 @@ Classes: TypeAlias = NDArray[np.int64]
 
 
 def log_probabilities(logits: Floats, counts: Sequence[int]) -> list[Floats]:
-    """Return for each target the logarithms (cases, classes), given its number of columns in `logits`."""
+    """Return each target's log probabilities (cases, classes). `counts` has each target's number of logits."""
     found = []
     for own in np.split(logits.astype(np.float64), list(accumulate(counts))[:-1], axis=1):
         whole = np.hstack([np.zeros_like(own), own]) if own.shape[1] == 1 else own

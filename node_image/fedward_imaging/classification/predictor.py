@@ -49,14 +49,15 @@ class Predictor:
     """A trained classifier, on a GPU if one works.
 
     Args:
-        plan: the job that trained it.
+        plan: the job that trained the classifier.
         weights: a safetensors file. A linear head takes its backbone from there, or else from the pretrained weights.
-        thresholds: by the key of a positive class; without one, the most probable class is predicted.
+        thresholds: the decision threshold by the key of a positive class; without one, the most probable class is
+            predicted.
         warn: receives the reason why a GPU is not used.
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
-        warnings: about the model itself.
+        warnings: warnings about the model itself, as opposed to a scan.
 
     Raises:
         RefusedError: NETWORK_INVALID if the weights are not those of this model, or the backbone is not available.

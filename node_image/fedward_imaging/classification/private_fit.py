@@ -20,18 +20,18 @@ from fedward_protocol.plan import Plan
 
 _MOST_MEAN_ROUNDS = 4
 _BIAS_INPUT = 0.2
-"""Relative to the length of the other inputs. With an input of 1, the bias would hardly move."""
+"""The bias's constant input, as a share of the length of the other inputs. An input of 1 would hardly move it."""
 
 
 class PrivateFit:
-    """One site's part. Every patient counts the same, with the mean over their cases.
+    """One site's part of the private fit of a head. Every patient counts the same, with the mean over their cases.
 
     Args:
-        features: of the training cases, (cases, features).
-        classes: theirs.
-        patients: theirs.
-        counts: logits of each target.
-        noise: is added to each sum.
+        features: the features of the training cases, (cases, features).
+        classes: the class indices of the training cases, (cases, targets).
+        patients: the patient of each training case.
+        counts: the number of logits of each target.
+        noise: the mechanism that adds noise to each released sum.
     """
 
     def __init__(
