@@ -28,7 +28,10 @@ class Crop(NamedTuple):
     parts: torch.Tensor
 
     def regions(self) -> torch.Tensor:
-        """Return 0, `INSIDE` or `UNKNOWN` (regions, *patch). With a hundred regions that is too large to be loaded."""
+        """Return 0, `INSIDE` or `UNKNOWN` for each region and voxel, as (regions, *patch).
+
+        The loader does not compute this tensor, because it is too large with a hundred regions.
+        """
         return self.parts.T[:, self.label[0].long()]
 
 

@@ -11,19 +11,21 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 
 _VOTE = 0.1
-"""It is large enough to pass a filter that shares only large changes, and adds little to the norm of an update."""
+"""The size of a vote. It passes a filter that shares only large changes, and adds little to an update's norm."""
 
 
 class Ballot:
-    """Collects how the rule changes the Dice of a site's validation cases. Only the sign of the sum leaves.
+    """Collects how keeping only the largest component changes the Dice of a site's validation cases.
+
+    Only the sign of the sum leaves the site.
 
     Args:
         plan: the job.
         patients: the number of validation patients.
-        min_cases: of the hospital's policy.
+        min_cases: the fewest patients that a vote may describe, from the hospital's policy.
 
     Attributes:
-        patient: whose cases are added next; while it is None, each case is a patient.
+        patient: the patient whose cases are added next; while it is None, each case is a patient.
     """
 
     def __init__(self, plan: Plan, patients: int, min_cases: int = 0) -> None:
@@ -34,7 +36,7 @@ class Ballot:
         self._voters: dict[str, set[object]] = {region: set() for region in self.gains}
 
     def add(self, region: str, truth: NDArray[np.bool_], found: NDArray[np.bool_], known: NDArray[np.bool_]) -> None:
-        """Compare one region of a case with and without the rule, within the voxels whose truth is known."""
+        """Add the Dice that keeping the largest component gains for one region of a case, within `known` voxels."""
         self.gains[region] += dice(truth, largest_component(found) & known) - dice(truth, found & known)
         if truth.any():  # of other cases the rule cannot change the Dice
             self._voters[region].add(object() if self.patient is None else self.patient)
@@ -47,7 +49,7 @@ class Ballot:
                 self._voters[region].add(object() if self.patient is None else self.patient)
 
     def votes(self) -> list[float]:
-        """Return the site's vote on each region; it abstains where the rule changes nothing.
+        """Return the site's vote on each region; it abstains where keeping the largest component changes nothing.
 
         It also abstains if the vote would be a statement about a single patient, or fewer than `minCases`.
         """

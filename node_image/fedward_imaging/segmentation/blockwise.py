@@ -23,7 +23,10 @@ from fedward_protocol.plan import Normalization, Plan
 
 _Scaling: TypeAlias = Callable[[NDArray[np.float32]], NDArray[Any]]
 _NEGLIGIBLE = 1e-4
-"""In voxels. Headers store directions in single precision, so the axes of a tilted scan are not exactly square."""
+"""The largest shear, in voxels, that is ignored.
+
+Headers store directions in single precision, so the axes of a tilted scan are not exactly perpendicular.
+"""
 
 
 def prepare_in_blocks(
@@ -97,7 +100,7 @@ def _along_any_direction(values: NDArray[Any], source: Box, block: Box, matrix: 
 
 
 def _scaling(channel: NDArray[np.float32], normalization: Normalization) -> _Scaling:
-    """Return what normalises a block of a channel."""
+    """Return a function that normalises a block of the channel."""
     if normalization.method == "window":
         lower, upper = normalization.lower, normalization.upper
         return lambda values: (values.clip(lower, upper) - normalization.mean) / normalization.std

@@ -89,7 +89,10 @@ def load_cases(
 
 
 def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
-    """Return the part of each voxel (X, Y, Z), and the table (parts, regions) of 0, `INSIDE` or `UNKNOWN`."""
+    """Return the part of each voxel (X, Y, Z), and the table (parts, regions) of 0, `INSIDE` or `UNKNOWN`.
+
+    A part is a set of voxels that belong to the same regions.
+    """
     legend = without_contacts(scan, used_labels(scan.legend, plan.data)) if is_softmax(plan) else scan.legend
     codes, parts = region_codes(legend, plan.data)
     parts = np.where(undrawn_regions(folder, plan.data), UNKNOWN, parts).astype(np.uint8)
@@ -118,7 +121,7 @@ def loading_bytes(cases: Sequence[Item]) -> int:
 
 @dataclass(frozen=True, slots=True)
 class _Case:
-    """An `Item`.
+    """An `Item` that reads one prepared case.
 
     Attributes:
         overlap: two regions that share a voxel although the job uses softmax.

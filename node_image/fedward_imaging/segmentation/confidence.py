@@ -17,7 +17,7 @@ from fedward_protocol.prediction_checks import POOR_DICE
 from fedward_protocol.scores.region_metrics import WAS_DOUBTED, WAS_POOR, WAS_POOR_AND_DOUBTED
 
 LEAST_PROBABILITY = 0.1
-"""Lower ones count as 0. Their sum over the background would grow with the size of the scan."""
+"""Probabilities up to this value count as 0, because their sum over the background would grow with the scan."""
 
 
 @dataclass(slots=True)
@@ -26,8 +26,8 @@ class SoftDice:
 
     Attributes:
         voxels: the size of the predicted region.
-        inside: the sum of the probabilities in it.
-        total: their sum over the whole scan.
+        inside: the sum of the probabilities in the predicted region.
+        total: the sum of the probabilities over the whole scan.
     """
 
     voxels: int = 0
@@ -43,7 +43,7 @@ class SoftDice:
         self.total += float(own.sum() + outside.sum())
 
     def remove(self, voxels: int) -> None:
-        """Take voxels out of the region, as if they had its mean probability. Their own is no longer known."""
+        """Take a number of voxels out of the region, assuming that they had its mean probability."""
         if self.voxels:
             self.inside *= 1 - voxels / self.voxels
             self.voxels -= voxels
@@ -58,11 +58,11 @@ class ConfidenceTally:
     """Compares confidence and Dice in one evaluation.
 
     Args:
-        regions: those of the job.
-        limits: those that the evaluated model carries.
+        regions: the names of the job's regions.
+        limits: the confidence limits that the evaluated model carries.
 
     Attributes:
-        patient: whose cases are added next.
+        patient: the patient whose cases are added next.
     """
 
     def __init__(self, regions: Sequence[str], limits: Limits) -> None:
@@ -87,7 +87,10 @@ class ConfidenceTally:
         return {name: float(value) for name, value in found.items()}
 
     def rows(self, min_cases: int) -> list[list[float]]:
-        """Return the site's two rows for each region. It abstains where they would describe too few patients."""
+        """Return each region's confidence row and presence row for the validation profile.
+
+        A row that would describe too few patients is all zeros.
+        """
         rows = np.zeros((len(self._good), 2, ROW_LENGTH))
         for pair, (region, good) in zip(rows, self._good.items(), strict=True):
             if may_describe(len({patient for patient, _ in good}), min_cases):

@@ -27,11 +27,11 @@ _BLOCKS = (5, 8, 11)
 _PIXELS_PER_TOKEN = 8
 _PUBLISHED_SIDE = 224
 TOKEN_VALUES = len(_BLOCKS) * WIDTH
-"""Their number for each three channels."""
+"""The number of token features for each group of three channels."""
 FILTERS = 5
-"""Their number for each channel."""
+"""The number of filter responses for each channel."""
 _FILTER_SCALE = 0.1
-"""The deviation of a filter's response, where all values of a pixel's tokens have the length 1 together."""
+"""The standard deviation to which filter responses are scaled. A pixel's token features together have length 1."""
 _CONSTANT = 0.15
 """The value of the feature whose weight acts as a bias."""
 _MOST_DEVIATIONS = 4.0
@@ -50,13 +50,15 @@ class Features(NamedTuple):
 
 
 class DINOv2Probe(SliceNetwork):
-    """Only the head is in `state_dict`. Call `load_encoder` before the first prediction.
+    """A linear segmentation head on a frozen DINOv2.
+
+    Only the head is in `state_dict`. Call `load_encoder` before the first prediction.
 
     Args:
         spatial_dims: 2 for pictures, 3 for volumes.
-        in_channels: of an image. The backbone takes three at a time.
-        out_channels: logits of a voxel.
-        slice_axis: of a volume; the slices along it are segmented one by one.
+        in_channels: the number of image channels. The backbone takes three at a time.
+        out_channels: the number of logits per voxel.
+        slice_axis: the axis along which a volume is segmented slice by slice.
 
     Attributes:
         recall: returns the features of a picture if they are stored somewhere.

@@ -17,7 +17,7 @@ from fedward_protocol.scores.region_metrics import (
 
 
 class Excess:
-    """Collects the regions of one case."""
+    """Records which predicted regions of one case are far too large, or have far too many pieces."""
 
     def __init__(self) -> None:
         self._flags: dict[str, list[bool]] = {TOO_LARGE: [], TOO_MANY_PIECES: []}

@@ -15,7 +15,7 @@ from monai.inferers import sliding_window_inference
 from fedward_protocol.window_sizes import FITTED_OVERLAP, OVERLAP, fitted_size
 
 _BLANK = 1e-3
-"""Resampling changes a constant value of a normalised image by less."""
+"""Voxels within this distance of a channel's minimum are blank. Resampling changes a constant value by less."""
 _CERTAIN_LOGIT = 20.0
 
 
@@ -24,7 +24,7 @@ class Windows:
     """The sliding windows of one image.
 
     Attributes:
-        box: the voxels that they cover. All others are background.
+        box: the box that the windows cover. All other voxels are background.
         size: the voxels of a window along each axis.
         overlap: the share of a window that its neighbour also covers, along each axis.
     """
@@ -77,7 +77,7 @@ def fill_with_background(logits: torch.Tensor, *, is_softmax: bool) -> torch.Ten
 
 @dataclass(frozen=True)
 class FittedInferer:
-    """Applies these windows in a MONAI bundle. The arguments are those of the functions above."""
+    """The inferer of a MONAI bundle that applies a network in the sliding windows of `fit_windows`."""
 
     patch: Sequence[int]
     plane: Sequence[int]

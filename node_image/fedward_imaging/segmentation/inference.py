@@ -37,11 +37,14 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 MOST_LOGITS = 3 * 2**28
-"""Held at once: 3 GiB, or less by the memory budget, or more on a large GPU."""
+"""The most logits held at once (3 GiB). The memory budget may lower the limit, and a large GPU may raise it."""
 _FEWEST_LOGITS = 2**26
-"""Whatever the budget. Windows that reach into several tiles are computed for each, so small tiles are slow."""
+"""The memory budget never limits a tile to fewer logits than this.
+
+Windows that reach into several tiles are computed for each, so small tiles are slow.
+"""
 _STITCHED_ON_GPU = 2**28
-"""Logits. Larger tiles are put together in main memory, unless the GPU has room for them."""
+"""Tiles with more logits than this are stitched in main memory, unless the GPU has room for them."""
 _SHARE_OF_FREE_MEMORY = 0.25
 """The share of a GPU's free memory that the logits of a tile may take. The network needs the rest."""
 _BATCH_VOXELS = 2**19

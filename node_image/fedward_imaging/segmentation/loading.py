@@ -28,7 +28,7 @@ _PREFETCHED_BYTES = 2**30
 _GROUP_BYTES = 2**24
 """Small crops are loaded and augmented together up to this size; a large batch in one piece would fill /dev/shm."""
 _MOST_WORKERS = 32
-"""A pod without a CPU limit sees all cores of its node."""
+"""The most worker processes. The cap is needed because a pod without a CPU limit sees all cores of its node."""
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its free space is read
 _LONGEST_CROP_S = 600
 """A worker that needs longer for each of its crops counts as hanging, even if it has to prepare their scans."""
@@ -37,7 +37,7 @@ _log = logging.getLogger(__name__)
 
 
 def sampler_of(cases: Sequence[Item], plan: Plan) -> Sampler:
-    """Return what draws the plan's crops."""
+    """Return the sampler that draws the plan's random crops from these cases."""
     training = plan.training
     return Sampler(
         cases,
@@ -50,7 +50,7 @@ def sampler_of(cases: Sequence[Item], plan: Plan) -> Sampler:
 
 
 def worker_count(device: torch.device) -> int:
-    """Return the workers that load or score for a GPU: all cores but one. On a CPU, they would only slow it."""
+    """Return the number of workers that load or score: all cores but one for a GPU, and 0 for a CPU."""
     return min(max(1, torch.get_num_threads() - 1), _MOST_WORKERS) if device.type == "cuda" else 0
 
 
@@ -65,12 +65,12 @@ def load_batches(
     """Yield the crops of each batch, on the device. They must be used up before the next batch is taken.
 
     Args:
-        cases: to draw from.
-        batches: the indices of each.
+        cases: the prepared cases to crop from.
+        batches: for each batch, the case and the seed of each crop.
         plan: the job.
-        device: augments the crops.
-        workers: most processes that read them; with 0, this one does.
-        waits: gets the seconds of each wait for them.
+        device: the device on which the crops are augmented.
+        workers: the most processes that read crops; with 0, this process reads them.
+        waits: a list to which the seconds of each wait for data are appended.
     """
     sampler = sampler_of(cases, plan)
     crop_bytes = 4 * (len(plan.data.modalities) + 1) * sampler.expected_voxels()

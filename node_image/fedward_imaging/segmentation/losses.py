@@ -39,7 +39,7 @@ def compute_loss(
     Args:
         logits: (batch, outputs, X, Y, Z).
         regions: (batch, regions, X, Y, Z): 0, `INSIDE` or `UNKNOWN`.
-        training: with the loss, the activation and whether pictures are resized.
+        training: the job's training settings, which give the loss, the activation and whether pictures are resized.
         block_logits: about how many logits are held in single precision at once.
     """
     loss = _batch_loss(logits, regions, training, block_logits)

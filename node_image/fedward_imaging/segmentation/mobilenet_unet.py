@@ -34,9 +34,9 @@ _STAGES = (
     (_Row(3, 480, 112, squeezed=120), _Row(3, 672, 112, squeezed=168)),
 )
 _STAGES_WITH_RELU = 3
-"""The later ones have the hard swish."""
+"""The number of early stages that use ReLU. The later stages use the hard swish."""
 _DECODER_WIDTHS = (16, 32, 64)
-"""At a half, a quarter and an eighth of the resolution."""
+"""The decoder's numbers of channels at a half, a quarter and an eighth of the resolution."""
 _GROUPS = 4
 
 
@@ -49,9 +49,9 @@ class MobileNetUNet(SliceNetwork):
 
     Args:
         spatial_dims: 2 for pictures, 3 for volumes.
-        in_channels: of an image.
-        out_channels: logits of a voxel.
-        slice_axis: of a volume; the slices along it are segmented one by one.
+        in_channels: the number of image channels.
+        out_channels: the number of logits per voxel.
+        slice_axis: the axis along which a volume is segmented slice by slice.
         mirror_axis: outside training, the logits are the mean over the image and its mirror image along this axis.
     """
 
@@ -86,7 +86,7 @@ class MobileNetUNet(SliceNetwork):
 
 
 class _Encoder(nn.Module):
-    """The first five stages. Importing timm or torchvision instead would take seconds in every trainer."""
+    """The first five stages of MobileNetV3-Large. Importing timm or torchvision would cost each trainer seconds."""
 
     def __init__(self, in_channels: int) -> None:
         super().__init__()
@@ -159,7 +159,10 @@ class _SqueezeExcitation(nn.Module):
 
 
 class _Merge(nn.Module):
-    """Doubles the resolution. Narrowing both inputs and adding them takes a third of the work of joining them."""
+    """A decoder block that doubles the resolution and merges a skip connection.
+
+    Narrowing both inputs and adding them takes a third of the work of concatenating them.
+    """
 
     def __init__(self, below: int, beside: int, width: int) -> None:
         super().__init__()

@@ -47,7 +47,10 @@ NETWORKS = (
 )
 _OWN_NETWORKS = {DINOV2_PROBE: DINOv2Probe, MOBILENET_UNET: MobileNetUNet, RESNET_UNET: ResNetUNet}
 _FIRST_LOGIT = -3.0
-"""Each region's first logit. Steps that only learn that most voxels are background disturb a pretrained encoder."""
+"""The initial bias of each region's logit.
+
+Without it, the first steps would only learn that most voxels are background, and disturb a pretrained encoder.
+"""
 
 
 def build_network(plan: Plan) -> torch.nn.Module:

@@ -1,4 +1,4 @@
-"""Bring a scan onto the network's grid, and keep the way back."""
+"""Bring a scan onto the network's grid, and record how to map predictions back to the scan's own grid."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ class Origin:
     """The grid that a prepared image comes from.
 
     Attributes:
-        shape: voxels of the scan.
-        spacing: millimetres between them.
-        box: around the scan's non-zero voxels; the network receives nothing else.
+        shape: the scan's number of voxels along each axis.
+        spacing: the scan's voxel size in millimetres.
+        box: the bounding box of the scan's non-zero voxels; the network receives nothing else.
         to_prepared: voxel indices of the scan to those of the prepared image, 4 × 4.
     """
 
@@ -46,7 +46,8 @@ class Prepared:
         label: (1, X, Y, Z), if one was given.
         spacing: millimetres between voxels.
         origin: the scan's own grid.
-        absent: the positions of the channels that it lacks. They are 0 in `image`, like a dropped one in training.
+        absent: the indices of the channels that the scan lacks. They are 0 in `image`, like a dropped channel in
+            training.
     """
 
     image: torch.Tensor

@@ -17,7 +17,8 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
 
     Args:
         plan: the job.
-        has_label: whether there are a "label" and a "foreground" to crop to; otherwise the image's own is taken.
+        has_label: whether the data include a "label" and a "foreground" mask to crop to. Otherwise the image is cropped
+            to its non-zero voxels.
     """
     keys = ["image", "label"] if has_label else ["image"]
     crop = {"source_key": "foreground"} if has_label else {"source_key": "image", "select_fn": "$lambda x: x != 0"}

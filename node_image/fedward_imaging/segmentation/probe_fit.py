@@ -18,17 +18,20 @@ from fedward_imaging.training.private_mean import Noise, clipped, private_mean
 from fedward_protocol.plan import Plan
 
 _LOSS_SCALE = 100.0
-"""With it, most gradients are longer than the default bound of 1. Shorter ones would get the same noise."""
+"""The factor on the loss that makes most gradients longer than the default clipping bound of 1.
+
+Shorter gradients would get the same noise.
+"""
 
 
 class ProbeFit:
-    """One site's part. Every patient counts the same.
+    """One site's part of fitting the head of a `DINOv2Probe`. Every patient counts the same.
 
     Args:
-        network: its head is changed.
-        patients: the windows of each.
+        network: the network whose head is changed in place.
+        patients: the training windows of each patient.
         plan: the job.
-        noise: is added to each sum; None only if the job has no differential privacy.
+        noise: the mechanism that adds noise to each sum; None only if the job has no differential privacy.
     """
 
     def __init__(

@@ -8,11 +8,11 @@ from fedward_imaging.training.pretrained import find_copy
 from fedward_protocol.pretrained import DINOV2_SMALL
 
 BACKBONE = "dinov2-small.safetensors"
-"""The name of the copy, which lies beside the bundle's own weights."""
+"""The file name of the backbone's copy, which lies beside the bundle's own weights."""
 
 
 def find_backbone(model: Path | None = None) -> Path:
-    """Return the copy that belongs to a model's weights, or else the published file.
+    """Return the backbone's file: the copy beside a model's weights, or else the published file.
 
     Raises:
         RefusedError: neither is available.

@@ -25,7 +25,7 @@ from fedward_protocol.plan import Plan
 
 _WINDOWS_PER_STRATUM = 4
 _MOST_WINDOWS = 16
-"""A patient has no more, unless each has a region of its own. That bounds time and memory for scans of any size."""
+"""The most windows per patient, unless more are needed to show each region. This bounds time and memory."""
 
 _log = logging.getLogger(__name__)
 

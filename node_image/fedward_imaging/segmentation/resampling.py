@@ -19,9 +19,9 @@ def source_box(box: Box, matrix: NDArray[np.float64], shape: Sequence[int]) -> B
     """Return the voxels of a volume of `shape` that a box is interpolated from.
 
     Args:
-        box: on the target grid.
+        box: a box of the target grid.
         matrix: indices of the target grid to those of the volume, 4 × 4.
-        shape: of the volume.
+        shape: the shape of the source volume.
     """
     corners = np.array(list(itertools.product(*((side.start, side.stop - 1) for side in box))))
     mapped = np.round(corners @ matrix[:3, :3].T + matrix[:3, 3], _DECIMALS)
@@ -53,10 +53,10 @@ def resample(
     Args:
         values: (channels, X, Y, Z), the voxels of `source`.
         source: the box's `source_box`.
-        box: on the target grid.
+        box: the box of the target grid to compute.
         matrix: indices of the target grid to those of the volume, 4 × 4.
         mode: "bilinear" or "nearest".
-        padding: beyond the volume: "border" or "zeros".
+        padding: how values beyond the volume are filled: "border" or "zeros".
     """
     linear = matrix[:3, :3]
     shift = linear @ [side.start for side in box] + matrix[:3, 3] - [side.start for side in source]

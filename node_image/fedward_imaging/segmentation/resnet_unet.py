@@ -24,9 +24,9 @@ class ResNetUNet(SliceNetwork):
 
     Args:
         spatial_dims: 2 for pictures, 3 for volumes.
-        in_channels: of an image.
-        out_channels: logits of a voxel.
-        slice_axis: of a volume; the slices along it are segmented one by one.
+        in_channels: the number of image channels.
+        out_channels: the number of logits per voxel.
+        slice_axis: the axis along which a volume is segmented slice by slice.
         mirror_axis: outside training, the logits are the mean over the image and its mirror image along this axis.
         linear: no decoder; the logits are linear in the features of the encoder's stages. That leaves 449 parameters
             for each logit, few enough to train with differential privacy.

@@ -35,7 +35,7 @@ class Draw:
         corner: the crop's first voxel in the case, before it is turned.
         matrix: indices of a turned crop to those of the case, 4 × 4; None if it is not turned.
         source: the voxels of the case that the crop is made from.
-        mirrored: axes.
+        mirrored: the axes along which the crop is mirrored.
         contrast: the factor of each channel.
         brightness: added to each channel.
         gamma: the exponent of the intensities; 1 leaves them.
@@ -58,14 +58,14 @@ class Draw:
 
 @dataclass(frozen=True, slots=True)
 class Samples:
-    """The sources of several crops. They share three tensors, because each one passes between processes by itself.
+    """The source voxels of several crops, packed into three tensors, since each is sent between processes singly.
 
     Attributes:
-        draws: one for each crop.
+        draws: the random choices for each crop.
         images: the flattened images (channels, *source), one after the other.
-        labels: the flattened labels, likewise.
-        parts: the tables of `Item`, one below the other.
-        part_counts: the rows of each table.
+        labels: the flattened labels, one after the other.
+        parts: the `parts` table of each crop's case (see `Item`), one below the other.
+        part_counts: the number of rows of each table.
     """
 
     draws: list[Draw]
@@ -92,12 +92,12 @@ class Sampler(torch.utils.data.Dataset[Samples]):
     """Draws the crops of a list of indices.
 
     Args:
-        cases: to draw from.
-        patch: three numbers.
-        mirror: axes.
-        augmentation: as in the plan.
-        foreground_fraction: as in the plan.
-        channel_dropout: as in the plan.
+        cases: the prepared cases to crop from.
+        patch: the size of a crop in voxels, along three axes.
+        mirror: the axes along which crops may be mirrored.
+        augmentation: the plan's `training.augmentation`.
+        foreground_fraction: the share of crops that are centred on a labelled voxel; None chooses it automatically.
+        channel_dropout: the probability with which each channel of a crop is set to 0.
     """
 
     def __init__(
@@ -240,7 +240,7 @@ def window(corner: Sequence[int], patch: Sequence[int]) -> Box:
 
 
 def source_sizes(draws: Sequence[Draw]) -> list[int]:
-    """Return the voxels of each source."""
+    """Return the number of voxels in each crop's source."""
     return [math.prod(shape_of(draw.source)) for draw in draws]
 
 

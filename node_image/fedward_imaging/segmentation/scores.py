@@ -21,7 +21,7 @@ MISSED_MM = 373.13
 """HD95 if truth or prediction is empty: the diagonal of BraTS' grid of 240 × 240 × 155 mm, or a larger scan's."""
 _FEW_POINTS = 2**17
 _VOXELS_A_POINT = 32
-"""Surfaces with more points, and more than one in so many voxels, take less memory and time in a distance transform."""
+"""Surfaces with over `_FEW_POINTS` points, and over one per this many voxels, are cheaper in a distance transform."""
 
 
 @dataclass(frozen=True, slots=True)

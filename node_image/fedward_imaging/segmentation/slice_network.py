@@ -21,11 +21,11 @@ class SliceNetwork(nn.Module, ABC):
 
     Args:
         spatial_dims: 2 for pictures, 3 for volumes.
-        slice_axis: of a volume; the slices along it are segmented one by one.
+        slice_axis: the axis along which a volume is segmented slice by slice.
         mirror_axis: outside training, the logits are the mean over the image and its mirror image along this axis.
 
     Attributes:
-        encoder: its tensors have the names of the published weights.
+        encoder: the pretrained part, whose tensors have the names of the published weights.
         first_kernel: the name of the encoder's tensor that receives the channels.
         head: the convolution whose bias is that of the logits.
     """
@@ -103,7 +103,7 @@ class ScaledBatchNorm2d(nn.BatchNorm2d):
         self.choose_unit()
 
     def choose_unit(self) -> None:
-        """Convert running statistics that have no unit yet."""
+        """Set each channel's unit from its running variance, and rescale the running statistics to that unit."""
         self.unit = _DEVIATIONS_PER_UNIT * self.running_var.sqrt().clamp(min=1)
         self.running_mean /= self.unit
         self.running_var /= self.unit.square()

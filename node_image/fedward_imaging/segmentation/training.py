@@ -35,13 +35,16 @@ SAVE_EVERY_S = 10.0
 _SMALL_NETWORK = 2_500_000
 """A network with more parameters is saved less often in proportion, so that the disk gets about 3 MB a second."""
 _ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
-"""As a share of all rounds. With fixed statistics, a MobileNet is stable only once the learning rate has fallen."""
+"""The share of all rounds in which batch normalisation uses each site's own statistics, by network.
+
+With fixed statistics, a MobileNet is stable only once the learning rate has fallen.
+"""
 _DECODER_RATE = 2
-"""Times the learning rate, in a MobileNetUNet of which only the encoder has weights to preserve."""
+"""The factor on the learning rate for the new decoder of a MobileNetUNet with a pretrained encoder."""
 
 
 class PrivateGradients(Protocol):
-    """What DP-SGD replaces in a step."""
+    """The parts of a training step that DP-SGD replaces: sampling batches and computing the gradient."""
 
     def batches(self) -> Iterator[list[tuple[int, int]]]:
         """Yield patients without end, each with a seed for its crop."""

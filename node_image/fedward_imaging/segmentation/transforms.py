@@ -14,7 +14,7 @@ from fedward_protocol.plan import Augmentation, Plan
 
 
 def mirrored_axes(plan: Plan) -> tuple[int, ...]:
-    """Return the job's axes, or all but those along which a mirrored crop would swap labels such as left and right."""
+    """Return the axes to mirror along: `training.mirror`, or else all that swap no labels such as left and right."""
     if plan.training.mirror is not None:
         return tuple(sorted(set(plan.training.mirror)))
     regions = plan.data.regions or {}
@@ -28,11 +28,11 @@ class Crops(torch.utils.data.Dataset[Crop]):
     """Random crops. An index is a case and a seed, so that a crop does not depend on the process that draws it.
 
     Args:
-        cases: to draw from.
-        patch: three numbers.
-        mirror: axes.
-        augmentation: as in the plan.
-        foreground_fraction: as in the plan.
+        cases: the prepared cases to crop from.
+        patch: the size of a crop in voxels, along three axes.
+        mirror: the axes along which crops may be mirrored.
+        augmentation: the plan's `training.augmentation`.
+        foreground_fraction: the share of crops that are centred on a labelled voxel; None chooses it automatically.
     """
 
     def __init__(

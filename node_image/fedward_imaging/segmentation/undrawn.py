@@ -1,4 +1,4 @@
-"""Read a prediction as a site would have drawn it that leaves out some labels."""
+"""Adapt a prediction to a site that does not draw some labels, before it is compared with the site's masks."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def evaluate(
 
 
 def limits_of(network: torch.nn.Module, plan: Plan) -> Limits:
-    """Return the limits that a network carries."""
+    """Return the limits for doubtful predictions that are stored in a network's buffers."""
     return Limits.read(read_profiles(network).get(VALIDATION_PROFILE), region_names(plan.data))
 
 
@@ -140,7 +140,7 @@ class _Measured:
 
 
 def _predict_case(network: torch.nn.Module, case: dict[str, Any], plan: Plan, *, votes: bool) -> Work[_Measured | None]:
-    """Do the device's part of scoring a case, and return the rest."""
+    """Predict a case on the device; return a function that scores it on the CPU, and the scan's number of voxels."""
     try:
         found = segment_without_postprocessing(network, case["image"], case["origin"], plan)
     except RefusedError as refused:

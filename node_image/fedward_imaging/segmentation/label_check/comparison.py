@@ -71,7 +71,7 @@ class Comparison:
         confidence: the Dice that the model expects of its prediction.
         trials: the outcome of each repair that is possible for this case.
         skips_slices: whether the mask has empty slices between drawn ones.
-        taken_for: for each drawn region that the model finds at all, the region that it takes it for.
+        taken_for: for each drawn region in which the model predicts anything, the region that it predicts there.
     """
 
     drawn: Floats
@@ -154,7 +154,7 @@ class _Overlaps:
         return np.where(total > 0, 2 * common / np.maximum(total, 1), np.nan)
 
     def swaps(self) -> Iterator[tuple[Repair, Floats, NDArray[np.bool_]]]:
-        """Let each part change places with the one that the model takes it for; yield the Dice and what has changed."""
+        """Try swapping each drawn part with the one predicted there; yield repair, new Dice and changed regions."""
         table = self.table(None)
         taken_for = self._parts_taken_for(table)
         for part, other in taken_for.items():
@@ -167,7 +167,7 @@ class _Overlaps:
                 yield Repair(Cause.SWAPPED, swapped=regions), self.dice(table, inside), inside[part] != inside[other]
 
     def regions_taken_for(self) -> dict[int, int]:
-        """Return the region that the model takes each drawn one for, unless it misses that altogether."""
+        """Map each drawn region to the region that the model predicts there, unless it predicts none."""
         table = self.table(None)
         pairs = ((part, other) for part, other in self._parts_taken_for(table).items() if table[part].any())
         return {self._narrowest_region(part): self._narrowest_region(other) for part, other in pairs}

@@ -33,7 +33,7 @@ from fedward_protocol.scores.brats import spelt_out
 
 
 def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Item]]) -> tuple[list[Doubt], Evidence]:
-    """Return the doubt about each case, and the evidence about the site.
+    """Return how doubtful each case's mask is, and how well the site's masks agree with the model.
 
     Raises:
         RefusedError: a case can no longer be read, or the network's output is not finite.

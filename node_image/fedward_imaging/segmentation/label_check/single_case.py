@@ -21,7 +21,7 @@ _DIRECTIONS_2D = ("left to right", "top to bottom")
 
 
 def region_doubts(found: Comparison) -> Floats:
-    """Return how far each region's Dice falls short, half of it from 1 and half from the model's confidence."""
+    """Return each region's doubt: the mean of how far its Dice lies below 1 and below the model's confidence."""
     return np.nan_to_num((1 - found.dice + np.maximum(found.confidence - found.dice, 0)) / 2)
 
 

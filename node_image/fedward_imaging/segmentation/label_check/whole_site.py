@@ -14,7 +14,7 @@ from fedward_imaging.segmentation.label_check.single_case import FITS, is_clear
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, MOST_LOG_RATIO, Cause, Estimate, Evidence
 
 _LEAST_SHARE = 1 / 3
-"""A fault of fewer of a site's patients is one of single cases."""
+"""The smallest share of a site's patients that must have a fault for it to count as a fault of the whole site."""
 _NOTICEABLE = 0.02
 """A smaller change of the Dice counts neither for nor against a repair."""
 _SIGNIFICANCE = 0.001

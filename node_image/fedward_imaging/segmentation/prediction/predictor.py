@@ -34,7 +34,10 @@ from fedward_imaging.training.prediction_device import PredictionDevice
 from fedward_protocol.plan import LabelValue, Plan
 
 _MOST_VOXELS = 2**31
-"""After resampling; a whole body at 0.7 mm has half as many. More would exhaust the memory and end all other scans."""
+"""The most voxels of a scan after resampling.
+
+A whole body at 0.7 mm has half as many. More would exhaust the memory and end the prediction of all other scans.
+"""
 
 
 class UnsuitableScanError(Exception):
@@ -46,8 +49,8 @@ class RegionSize:
     """The size of a predicted region.
 
     Attributes:
-        voxels: of the whole region, also where another region covers it.
-        millilitres: their volume; None in a 2D image.
+        voxels: the number of voxels of the whole region, also where another region covers it.
+        millilitres: the volume of the whole region; None in a 2D image.
         label_voxels: voxels with the region's value in the label map.
         confidence: from 0 to 1; 0 if the region is empty.
     """
@@ -65,7 +68,7 @@ class Prediction:
 
     Attributes:
         masks: by region, a function that returns all its voxels, also those that others cover.
-        scan: as it was read, on the axes of `labels`.
+        scan: the input scan, on the axes of `labels`.
     """
 
     labels: NDArray[Any]
@@ -80,14 +83,14 @@ class Predictor:
     """A trained network, on a GPU if one works.
 
     Args:
-        plan: the job that trained it.
+        plan: the job that trained the network.
         weights: a safetensors file.
         label_values: the regions to write, in painting order.
         warn: receives the reason why a GPU is not used, and the warning about a covariance of version 0.5.
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
-        warnings: about the model itself.
+        warnings: warnings about the model itself, as opposed to a scan.
         assumptions: what had to be assumed about the scans so far.
 
     Raises:
