@@ -48,9 +48,9 @@ class Calibration(Generic[T]):
 
     Args:
         plan: the job.
-        cases: those of all splits. Test cases are not used.
+        cases: the site's cases of all splits. Test cases are not used.
         slices_of: reads a case as `ScanFeatures` takes it.
-        min_cases: of the hospital's policy.
+        min_cases: the fewest patients that a profile may describe, from the hospital's policy.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class Calibration(Generic[T]):
         write_profiles(network, profiles)
 
     def _features_of(self, split: str, task: fedward.Task) -> list[Floats]:
-        """Describe the cases that earlier tasks have left, until the task is stopped."""
+        """Return the features of a split's cases, computing the missing ones until the task is stopped."""
         features = self._features[split]
         for case in self._cases[split][len(features) :]:
             if self._describe is None or task.stopped:

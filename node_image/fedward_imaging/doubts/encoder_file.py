@@ -25,7 +25,7 @@ def copy_encoder(model: Path) -> None:
 
 
 def find_encoder(model: Path | None = None) -> Path:
-    """Return the copy beside a model's weights or in the bundle beside them, or else the published file.
+    """Return the encoder's file: the copy beside a model's weights or in its bundle, or else the published file.
 
     Raises:
         RefusedError: none of them is available.

@@ -16,7 +16,7 @@ from fedward_imaging.doubts.pooling import Floats
 from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 
 _SIDE = 96
-"""In pixels. Larger pictures would show more of the texture in which scanners differ."""
+"""The side in pixels to which slices are resized. Larger ones would show the texture in which scanners differ."""
 _MOST_SLICES = 8
 _STAGES = 3
 

@@ -21,20 +21,23 @@ from fedward_imaging.doubts.pooling import Floats, read_row, row_length, write_r
 from fedward_protocol.datasets.small_groups import is_small_group
 
 DEFAULT_CONFIDENCE = 0.8
-"""The limit of a region that has no calibrated one."""
+"""The confidence limit of a region that has no calibrated limit."""
 ROW_LENGTH = row_length(2)
 
 _FEWEST_PATIENTS = 3
-"""The values of two patients could be computed from their mean and variance."""
+"""The fewest patients behind a row. The values of two could be computed from their mean and variance."""
 _DISTANCE_DEVIATIONS = 3.5
-"""It leaves room for the scanners of a hospital that did not train."""
+"""The distance limit lies this many standard deviations above the mean, to allow for other hospitals' scanners."""
 _DISTANCE_SPREAD = (0.2, 0.4)
-"""Bounds of the standard deviation. Few patients can underestimate it, and one odd scan among them inflates it."""
+"""The bounds of the log distances' standard deviation.
+
+Few patients can underestimate it, and one odd scan among them inflates it.
+"""
 _FALSE_ALARMS = 0.01
 """The share of good results that a normal distribution would put below the limit of any region."""
 _LEAST_CONFIDENCE_SPREAD = 0.2
 _CEILING = 1.01
-"""A confidence is subtracted from it, so that the logarithm stays finite."""
+"""Confidences are subtracted from this value, just above 1, so that the logarithm of the difference stays finite."""
 _NEARLY_ALL = 0.9
 _LEAST_VALUE = 1e-3
 _UNIT = 5.0
@@ -68,11 +71,11 @@ def presence_row(is_found: Sequence[bool]) -> NDArray[np.float32]:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What a model's validation patients have calibrated.
+    """The limits beyond which a prediction gets a note, as calibrated on a model's validation patients.
 
     Attributes:
-        distance: beyond it, a scan is unlike the training scans; None if it is not calibrated.
-        confidence: below it, a result is doubtful; only of the regions that are calibrated.
+        distance: the distance beyond which a scan is unlike the training scans; None if it is not calibrated.
+        confidence: for each calibrated region, the confidence below which a result is doubtful.
         expected: the regions that the model finds in nearly every scan.
     """
 

@@ -15,10 +15,10 @@ from numpy.typing import ArrayLike, NDArray
 Floats: TypeAlias = NDArray[np.floating[Any]]
 
 _WEIGHT = 0.01
-"""It is small, so that the rows add little to the norm of an update."""
+"""The weight of a site's row. It is small, so that the rows add little to the norm of an update."""
 _CHECKSUMS = 3
 _TOLERANCE = 1e-4
-"""Relative to a row's weight. The rounding of single precision and of secure aggregation stays below it."""
+"""The largest checksum error, relative to a row's weight. Rounding, also by secure aggregation, stays below it."""
 
 
 def row_length(means: int) -> int:
@@ -27,7 +27,7 @@ def row_length(means: int) -> int:
 
 
 def write_row(means: ArrayLike) -> NDArray[np.float32]:
-    """Return a site's row. No mean should be much larger than 1."""
+    """Encode a site's means as a row with weight and checksums. No mean should be much larger than 1."""
     values = _WEIGHT * np.append(1.0, means)
     return np.append(values, _checksums(values)).astype(np.float32)
 

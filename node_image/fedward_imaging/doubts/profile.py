@@ -27,7 +27,7 @@ _STEP = 3
 _SHRINKAGE = 0.6
 """The correlations in a model of version 0.5 are reduced by this share."""
 _LEAST_VARIANCE = 1e-5
-"""It is added, so that a constant feature is not divided by its rounding errors."""
+"""The amount added to each variance, so that a constant feature is not divided by its rounding errors."""
 
 
 def site_profile(features: Floats, patients: Sequence[str] | None = None) -> NDArray[np.float32]:
@@ -84,7 +84,7 @@ class Profile:
         return cls(mean, directions / (variances.clip(min=0) + _LEAST_VARIANCE) @ directions.T)
 
     def distances(self, features: Floats) -> Floats:
-        """Return the squared Mahalanobis distance of each row of features, divided by their number."""
+        """Return the squared Mahalanobis distance of each row, divided by the number of features."""
         centred = features - self.mean
         return np.asarray((centred @ self.precision * centred).mean(axis=1))
 

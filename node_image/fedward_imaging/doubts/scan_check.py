@@ -19,18 +19,21 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import has_covariance
 
 _LIMIT_OF_COPIES = 4.0
-"""For a profile that `fedward models strip` has made coarse. The training scans' mean distance from it is about 1.7."""
+"""The distance limit for a profile that `fedward models strip` has made coarse.
+
+The training scans' mean distance from such a profile is about 1.7.
+"""
 _UNCALIBRATED = "not calibrated: the limit for scans of another kind, because the model's covariance was removed"
 
 
 @dataclass(frozen=True, slots=True)
 class ScanCheck:
-    """The check of one model.
+    """Checks whether a scan is unlike those that trained a model.
 
     Attributes:
         ratio: returns a scan's distance from the training scans, divided by its limit; None if it cannot be checked.
         gaps: what the user must be told, because the check is missing or weaker than usual.
-        warnings: about the profile itself.
+        warnings: warnings about the model's profile, as opposed to a scan.
     """
 
     ratio: Callable[[Any], float] | None
@@ -46,7 +49,7 @@ class ScanCheck:
     def of_profiles(
         cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path, warn: Callable[[str], None] | None = None
     ) -> ScanCheck:
-        """Return the check of a network. It takes a scan as `ScanFeatures` does."""
+        """Return the check that a network's profiles allow. The check takes a scan as `ScanFeatures` does."""
         if warn and has_covariance(profiles):
             warn(COVARIANCE_WARNING)
         is_copy = not (plan.training.coarse_profile or has_covariance(profiles))
