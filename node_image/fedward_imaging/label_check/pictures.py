@@ -31,7 +31,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
 
 MOST_CASES = 24
-"""So many cases get pictures."""
+"""The number of most doubtful cases that get pictures."""
 _MOST_CHANNELS = 4
 
 _log = logging.getLogger(__name__)
