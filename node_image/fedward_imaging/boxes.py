@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 Box: TypeAlias = tuple[slice, ...]
 
 BLOCK_VOXELS = 64**3
-"""Worked on at once: a few arrays of this size fit into a processor's cache."""
+"""The number of voxels that are processed at once. A few arrays of this size fit into a processor's cache."""
 
 
 def whole(shape: Sequence[int]) -> Box:

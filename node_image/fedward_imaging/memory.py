@@ -14,7 +14,7 @@ from fedward_protocol.quantities import MEMORY_BYTES, read_variable
 LIMIT = MEMORY_BYTES
 """Environment variable with the most bytes of memory, for a limit that the container does not show."""
 _BUDGET_SHARE = 0.25
-"""Of the limit. The cache may take another quarter, and the network needs the rest."""
+"""The share of the memory limit for scans in progress. The cache may take a quarter, and the network the rest."""
 _CONTROL_GROUPS = (("memory.max", "anon"), ("memory/memory.limit_in_bytes", "total_rss"))
 """The file of the limit and the name of what is used, in cgroup v2 and v1."""
 

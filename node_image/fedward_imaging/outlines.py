@@ -23,9 +23,9 @@ PLANES = {2: "axial, R to L", 1: "coronal, R to L", 0: "sagittal, A to P"}
 EDGE = 512
 """Pixels along the longer edge of a picture."""
 _FIRST_COLOURS = ((0, 205, 255), (255, 230, 0), (255, 95, 225), (60, 235, 120), (255, 145, 40), (170, 150, 255))
-"""The first ones are those that tissue and stains are least likely to have."""
+"""The outline colours of the first regions, beginning with those that tissue and stains are least likely to have."""
 _DARKEST_TISSUE = 25
-"""Of 255. Darker pixels are taken for the air around the body."""
+"""The brightness, out of 255, up to which a pixel counts as the air around the body."""
 _MARGIN = 0.05
 """The border that is kept around the body, as a share of its size."""
 
@@ -88,7 +88,7 @@ def fullest_slice(mask: NDArray[np.bool_], axis: int) -> int:
 
 
 def show_slice(shape: Sequence[int], axis: int, position: int) -> str:
-    """Return what a caption adds to the channel's name; nothing for a 2D image."""
+    """Return the plane and number of a slice for its caption; "" for a 2D image."""
     return "" if shape[2] == 1 else f", {PLANES[axis]}, slice {position + 1} of {shape[axis]}"
 
 
@@ -134,7 +134,7 @@ def draw(
 
     Args:
         pixels: (1 or 3, X, Y), from `as_pixels`.
-        outlines: a later one covers an earlier one.
+        outlines: the regions to outline; a later outline covers an earlier one.
         spacing: the size of a voxel along X and Y.
         is_2d: whether it is a 2D image; see `as_viewed`.
         box: the part to show.

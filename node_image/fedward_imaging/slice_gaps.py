@@ -10,13 +10,13 @@ from numpy.typing import NDArray
 from fedward_imaging.boxes import bounding_box
 
 _FEWEST_GAPS = 2
-"""A single gap may lie between two lesions."""
+"""The fewest gaps that show skipped slices. A single gap may lie between two lesions."""
 _LONGEST_RUN = 3
-"""Slices that are usually drawn between two gaps. Thicker pieces are objects of their own, such as vertebrae."""
+"""The most slices in a row that a sparsely drawn mask has. Thicker pieces are separate objects, such as vertebrae."""
 _LEAST_OVERLAP = 0.5
 """Share of the smaller of two slices that the other must cover, if both show one structure."""
 _FEWEST_VOXELS = 4
-"""Specks in two slices may cover each other by chance."""
+"""The fewest voxels that two slices of one structure share. Specks may cover each other by chance."""
 
 
 def skipped_slices_axis(mask: NDArray[np.bool_]) -> int | None:
@@ -38,7 +38,7 @@ def skipped_slices_axis(mask: NDArray[np.bool_]) -> int | None:
 
 
 def has_skipped_slices(mask: NDArray[np.bool_], is_ignored: NDArray[np.bool_]) -> bool:
-    """Return whether a mask has such gaps in slices that would be learnt as background, and not in ignored ones."""
+    """Return whether a mask repeatedly has empty slices between drawn ones, not counting ignored slices."""
     if skipped_slices_axis(mask) is None:
         return False
     known = np.ix_(*(slices_with(~is_ignored, axis) for axis in range(3)))
@@ -89,6 +89,6 @@ def _count_gaps(slices: NDArray[np.bool_]) -> int:
 
 
 def show_one_structure(one: NDArray[np.bool_], other: NDArray[np.bool_]) -> bool:
-    """Return whether the masks of two slices lie above each other."""
+    """Return whether the masks of two slices overlap enough to show the same structure."""
     smaller = min(int(one.sum()), int(other.sum()))
     return int((one & other).sum()) >= max(_FEWEST_VOXELS, _LEAST_OVERLAP * smaller)
