@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import parse_description
@@ -16,8 +16,13 @@ from fedward_imaging.datasets.files import names_by_path
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
 from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
-from fedward_imaging.datasets.splits.patients import group_cases
+from fedward_imaging.datasets.splits.patients import group_cases, with_common_patients
+from fedward_imaging.datasets.tables.columns import PERHAPS_PATIENT, columns_with
+from fedward_imaging.datasets.tables.label_table import read_label_table
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table_reading import read_rows
 from fedward_imaging.datasets.words import folders_of, relative_path
+from fedward_imaging.importing.report import CannotImportError
 from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_matching import match_lines
 from fedward_protocol.datasets.opt_outs import Line
@@ -36,17 +41,28 @@ def list_pairs(folder: Path, masks: Mapping[Path, Path]) -> list[Case]:
     return [replace(case, patient=patient) for case, patient in zip(cases, patients, strict=True)]
 
 
-def remove_withdrawn(folder: Path, cases: Sequence[Case], lines: Sequence[Line]) -> list[Case]:
-    """Delete the pictures and masks of the patients whom opt-outs may mean, and return the other cases."""
+def remove_withdrawn(
+    folder: Path, cases: Sequence[Case], lines: Sequence[Line], tables: Sequence[Path] = ()
+) -> list[Case]:
+    """Delete the pictures and masks of the patients whom opt-outs may mean, and return the other cases.
+
+    Raises:
+        CannotImportError: One of the export's `tables` may assign pictures to patients, and cannot be followed.
+    """
     # Pictures of one name in different folders are different people, unless a folder joins them.
     counts = Counter(case.name for case in cases)
     paths = names_by_path([case.files[0] for case in cases]) if cases else []
     distinct = [
         case if counts[case.name] == 1 else replace(case, name=path) for case, path in zip(cases, paths, strict=True)
     ]
-    patients = list(zip(distinct, group_cases(distinct, None), strict=True))
+    joined = distinct
+    for table in tables:
+        joined = _with_patients_of(table, folder, joined)
+    names = group_cases(joined, None)
+    patients = list(zip(distinct, names, strict=True))
     named = [
-        Named([case.name], [name], [relative_path(folder, path) for path in case.files]) for case, name in patients
+        Named([case.name, *case.aliases], [name], [relative_path(folder, path) for path in case.files])
+        for case, name in zip(joined, names, strict=True)
     ]
     excluded = match_lines(lines, named).excluded
     for path in (path for case, patient in patients if patient in excluded for path in case.files):
@@ -55,6 +71,35 @@ def remove_withdrawn(folder: Path, cases: Sequence[Case], lines: Sequence[Line])
             with suppress(OSError):  # it has other files
                 (folder / parent).rmdir()
     return [case for case, patient in patients if patient not in excluded]
+
+
+def _with_patients_of(path: Path, folder: Path, cases: Sequence[Case]) -> list[Case]:
+    """Return the cases with the patients that a table gives them. Cases that had one patient stay together."""
+    index = RowIndex(folder, [replace(case, patient=None) for case in cases])
+    try:
+        table = read_label_table(path, [])
+        cells = (PureWindowsPath(cell).name for row in table.rows for cell in row.cells)
+        if not (columns_with(table, PERHAPS_PATIENT) or any(index.find(cell, is_loose=True) for cell in cells)):
+            return list(cases)
+        reading = read_rows([table], index, {}, parse_description(folder, {}))
+    except RefusedError as refused:
+        raise _unknown_patients(path, refused.cause) from None
+    if "patients" not in reading.columns:
+        raise _unknown_patients(path, "no column is named for the patients")
+    names = group_cases(cases, None)
+    before = [replace(case, patient=name) for case, name in zip(cases, names, strict=True)]
+    after = [
+        replace(case, patient=row.patient or name, aliases=(*case.aliases, name))
+        for case, row, name in zip(cases, reading.cases[: len(cases)], names, strict=True)
+    ]
+    return with_common_patients(after, before)
+
+
+def _unknown_patients(table: Path, cause: str) -> CannotImportError:
+    return CannotImportError(
+        f"the opt-outs cannot be applied, because {table} may assign pictures to patients, but {cause}; save it as CSV "
+        'with the columns "image" and "patient", or move it out of the export if it names no patients'
+    )
 
 
 def declare_pairs(folder: Path, cases: Sequence[Case]) -> dict[str, str]:

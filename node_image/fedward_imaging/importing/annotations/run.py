@@ -82,7 +82,7 @@ def import_annotations(
     The folder may already have opt-outs. `line_width` is in pixels.
 
     Raises:
-        CannotImportError: the folder is not empty, or no picture can be imported.
+        CannotImportError: the folder is not empty, no picture can be imported, or opt-outs cannot be applied.
     """
     if out is not None:
         if out.resolve().is_relative_to(export.root):
@@ -156,13 +156,10 @@ class _Import:
 
     def _complete(self, opt_outs: Sequence[Line]) -> None:
         pairs = list_pairs(self._out, self._masks)
-        tables = [path.relative_to(self._export.root) for path in self._export.files if is_table(path)]
-        if opt_outs and (others := [path for path in tables if not may_be_opt_out_list(path)]):
-            # Without the listed picture, jobs could not find that patient's other pictures in the table.
-            message = "a table may name the patients, so those who have opted out are imported, and jobs leave them out"
-            self._report.notes.add(str(others[0]), message)
-        elif opt_outs:
-            pairs = remove_withdrawn(self._out, pairs, opt_outs)
+        if opt_outs:
+            tables = filter(is_table, self._export.files)
+            others = [path for path in tables if not may_be_opt_out_list(path.relative_to(self._export.root))]
+            pairs = remove_withdrawn(self._out, pairs, opt_outs, others)
         kept = {case.files[0] for case in pairs}
         for image in self._masks.keys() - kept:
             self._report.unused.add(str(image.relative_to(self._out)), "pictures of patients who have opted out")

@@ -95,6 +95,26 @@ def test_the_opt_outs_of_the_export_and_of_the_new_folder_are_left_out_and_kept(
 
 
 @pytest.mark.parametrize(
+    ("table", "line", "kept"),
+    [
+        ("image,patient\na1.png,P7\nb2.png,P7\nc3.png,P8\nd4.png,P9", "P7", ["c3.png"]),
+        ("image,patient\na1.png,P7\nb2.png,P7\nc3.png,P8", "a1", ["c3.png"]),
+        ("label,colour\ncell,red", "a1", ["b2.png", "c3.png"]),
+        ("image,donor\na1.png,P7\nb2.png,P7\nc3.png,P8", "a1", []),
+        ("image,patient\nother.png,P7", "P7", []),
+    ],
+)
+def test_a_table_shows_whose_pictures_are_left_out_or_stops_the_import(tmp_path, export, table, line, kept):
+    coco(export, {"cell": POLYGON})
+    (export / "index.csv").write_text(table)
+    (export / "opt-out.txt").write_text(line)
+    code, text, pictures = result(export)
+    assert (code == 0, pictures) == (bool(kept), kept), text
+    assert len(list(tmp_path.glob("out/**/*.png"))) == 2 * len(kept)
+    assert kept or "opt-outs cannot be applied" in text
+
+
+@pytest.mark.parametrize(
     ("name", "content", "tool"),
     [
         ("labels/a1.txt", "0 0.1 0.1 0.5 0.1 0.3 0.9", "YOLO"),
