@@ -62,6 +62,10 @@ class Declarations:
         """Return the declarations of the patient who has this name, or who has the only case with it."""
         return self._by_patient.get(name) or self._by_name.get(name)
 
+    def restricts_cases(self) -> bool:
+        """Return whether the hospital has excluded any case, or assigned one to a split."""
+        return any(case.is_excluded or case.part for case in self.cases)
+
     def _look_up(self, index: Mapping[str, Declared], path: str) -> Declared | None:
         return index.get(os.path.realpath(self.root / path)) or index.get(os.path.realpath(path)) or index.get(path)
 

@@ -117,6 +117,7 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
         given = [replace(each, named=each.own) for each in given]
     withdrawals = match_withdrawals(given, declarations)
     check_enforced(given, declarations, enrolment.lines_without_patient(withdrawals))
+    _warn_of_unknown(given, declarations)
     parts = _new_parts(given, withdrawals.excluded, job, proposed)
     # A cohort that holds only patients cannot leave out one of their cases.
     are_fixed = [is_earlier or bool(members and each.named.files) for each in given]
@@ -124,9 +125,10 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     allowed = [not _is_excluded(each) if is_fixed else part != "unused" for each, part, is_fixed in triples]
     # Several cases may be one candidate: slices of one file, or all cases of a patient if they name no files.
     candidates = {each.named: replace(each.named, is_usable=False) for each in given}
+    listed = {each.named.patient for each in given if each.declared and each.declared.part == "test"}
     for each, part, is_allowed in zip(given, parts, allowed, strict=True):
         if is_allowed:
-            candidates[each.named] = replace(each.named, part=part)
+            candidates[each.named] = replace(each.named, part=part, is_listed_for_test=each.named.patient in listed)
     placed = dict(zip(candidates, enrolment.place(list(candidates.values()), withdrawals), strict=True))
     if set(placed.values()) == {"unused"}:
         detail = (
@@ -150,6 +152,16 @@ def _place_pooled(cases: Sequence[object], patients: list[str], job: Job) -> Pla
         given = [now if now.own.files else before for before, now in zip(given, found, strict=True)]
     withdrawn = frozenset(each.named.patient for each in given if each.own.patient in excluded)
     return Placement(_new_parts(given, withdrawn, job, ()), patients)
+
+
+def _warn_of_unknown(cases: Sequence[GivenCase], declarations: Declarations) -> None:
+    unknown = sum(case.declared is None for case in cases)
+    if unknown and declarations.restricts_cases():
+        _log.warning(
+            "%d of the program's cases are not recognised, so the hospital's split and setAside do not apply to them, "
+            "and test cases may be trained on; use federation.cases(), or list the cases by their files",
+            unknown,
+        )
 
 
 def _declarations(root: Path, job: Job) -> Declarations:

@@ -101,7 +101,11 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
 
 def _members(checked: CheckedDataset[T]) -> list[Listed[T]]:
     dataset = checked.dataset
-    candidates = [checked_candidate(each.checked, each.patient, each.split) for each in checked.cases]
+    declared = dataset.declared()[: len(checked.cases)]
+    candidates = [
+        checked_candidate(each.checked, each.patient, each.split, is_listed_for_test=own.split == TEST)
+        for each, own in zip(checked.cases, declared, strict=True)
+    ]
     return [
         Listed(dataset.folder, each.case, each.patient, split, each.checked.kept)
         for each, split in zip(checked.cases, dataset.enrolment.place(candidates), strict=True)

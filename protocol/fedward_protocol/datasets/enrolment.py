@@ -72,6 +72,7 @@ class Candidate:
         aliases: other names by which an opt-out can mean it.
         files: likewise.
         former_name: its name in the cohort of a program that ran with a release up to 0.5.
+        is_listed_for_test: The hospital has listed the patient for the test.
     """
 
     name: str
@@ -83,6 +84,7 @@ class Candidate:
     aliases: tuple[str, ...] = ()
     files: tuple[Path, ...] = ()
     former_name: str = ""
+    is_listed_for_test: bool = False
 
     def named(self, root: Path) -> Named:
         """Return its names in the data set with this folder."""
@@ -221,6 +223,10 @@ class Enrolment:
         members = [self._member(each) for each, known, is_out in triples if known is None and not is_out]
         former = [self._member(replace(each, name=each.former_name)) for each in candidates if each.former_name]
         inherited = _earlier_parts([*members, *former], [*earlier, *self._draft])
+        listed = {self._pseudonym(each.patient) for each in candidates if each.is_listed_for_test}
+        if trained := {patient for patient in listed if inherited.get(patient) == "training"}:
+            _log.warning("%d listed test patients are left out, because they trained an earlier model", len(trained))
+            members = [replace(each, part="unused") if each.patient in trained else each for each in members]
         return [replace(member, part=self._part_after(member, inherited.get(member.patient))) for member in members]
 
     def _member(self, case: Candidate) -> Member:

@@ -21,7 +21,9 @@ def candidate_of(case: Case, patient: str) -> Candidate:
     return Candidate(case.name, patient, "unused", aliases=(case.patient or "", *case.aliases), files=case.files)
 
 
-def checked_candidate(checked: Checked[Any], patient: str, split: str) -> Candidate:
+def checked_candidate(
+    checked: Checked[Any], patient: str, split: str, *, is_listed_for_test: bool = False
+) -> Candidate:
     """Return a case that has been checked, with the split in which a new cohort would have it."""
     return replace(
         candidate_of(checked.case, patient),
@@ -29,6 +31,7 @@ def checked_candidate(checked: Checked[Any], patient: str, split: str) -> Candid
         is_usable=checked.is_usable,
         image=checked.image_digest or "",
         label=checked.label_digest or "",
+        is_listed_for_test=is_listed_for_test,
     )
 
 

@@ -113,5 +113,5 @@ def _check_nothing_declared(job: Job) -> None:
     absent = {each.line for each in declarations.opt_outs.verdicts if each.doubt is Doubt.NOBODY}
     if lines := [line for line in read_opt_outs(root).lines if line not in absent and not line.is_header]:
         raise not_enforceable(lines)
-    if any(case.is_excluded or case.part for case in declarations.cases):
+    if declarations.restricts_cases():
         _log.warning("the bundle's data sets have no lists of files, so the hospital's split and setAside do not apply")

@@ -106,6 +106,31 @@ def test_a_cohort_of_0_5_keeps_its_split_and_loses_the_withdrawn_patient(data, c
     assert found.departed() == {pseudonym(KEY, name) for name in NAMES[:2]}
 
 
+@pytest.mark.parametrize("way", ["cases", "paths"])
+def test_a_listed_test_patient_who_trained_an_ancestor_is_left_out_of_a_new_cohort_only(data, cohort, way):
+    before = LISTED | {"training": [*NAMES[:8], *NAMES[14:]], "test": NAMES[8:10]}
+    (data / "split.json").write_text(json.dumps(before))
+    first = names_in(WAYS[way](data))
+    cohort.found.replace(cohort.fixed)
+    (data / "split.json").write_text(json.dumps(before | {"training": NAMES[:8], "test": [*NAMES[8:10], *NAMES[14:]]}))
+    assert names_in(WAYS[way](data)) == first
+
+    write_file(cohort.fixed, Cohort(key_id(KEY), earlier=cohort.read_fixed().members).to_json())
+    assert names_in(WAYS[way](data)) == before | {"training": NAMES[3:8]}
+
+
+@pytest.mark.parametrize(("has_split", "aside"), [(True, []), (False, ["scan102"]), (False, [])])
+def test_positions_get_a_warning_if_the_hospital_holds_cases_out(data, caplog, has_split, aside):
+    (data / "opt-out.txt").unlink()
+    if not has_split:
+        (data / "split.json").unlink()
+    describe(data, setAside=aside)
+    WAYS["paths"](data)
+    assert "setAside" not in caplog.text
+    federation_at(data).split(range(16), range(16))
+    assert ("setAside" in caplog.text) == bool(has_split or aside)
+
+
 def test_positions_stop_the_site_unless_they_come_with_the_hospitals_patients(data):
     with pytest.raises(RefusedError, match="line 1: the opt-out cannot be enforced") as refused:
         federation_at(data).split(range(16), range(16))
