@@ -170,7 +170,10 @@ def run(
 
 
 def _in_thread(work: Callable[[threading.Event], Result]) -> Result:
-    """Leave the caller's event loop and signal handlers alone; an interrupt sets the event and waits for the end."""
+    """Run `work` in a thread, which leaves the caller's event loop and signal handlers alone.
+
+    An interrupt sets the event that `work` receives, and waits until `work` has returned.
+    """
     stop = threading.Event()
     with ThreadPoolExecutor(max_workers=1, thread_name_prefix="fedward") as pool:
         try:

@@ -9,9 +9,9 @@ if TYPE_CHECKING:
     from pydantic import ValidationError
 
 FAILED = 1
-"""The job failed, or a check found something wrong."""
+"""The exit code if the job failed, or if a check found something wrong."""
 BAD_INPUT = 2
-"""Bad input, no such job, no cluster, or a missing permission."""
+"""The exit code for bad input, an unknown job, an unreachable cluster or a missing permission."""
 INTERRUPTED = 130
 
 
@@ -28,7 +28,7 @@ class InputError(Exception):
 
 
 def damaged(where: str, error: ValidationError) -> InputError:
-    """Return the error for a file of a run that Fedward cannot have written; `where` is its path."""
+    """Return the error for a run's file that fails validation. `where` is the file's path."""
     first = error.errors()[0]
     field = "".join(f"{part}: " for part in (".".join(map(str, first["loc"])),) if part)
     advice = "the file is damaged, or not from a run; restore it, or name another folder"

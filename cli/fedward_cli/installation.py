@@ -65,7 +65,7 @@ def install_command(extra: str) -> str:
 
 
 def _requirement(extra: str) -> list[str]:
-    """Name the source that Fedward was installed from (PEP 610), because it is not on PyPI."""
+    """Return pip's arguments that install an extra from Fedward's original source (PEP 610), which is not PyPI."""
     from importlib.metadata import PackageNotFoundError, distribution
 
     try:

@@ -40,8 +40,8 @@ class Request:
     """A request that a person can approve.
 
     Attributes:
-        details: what to show before the approval, by name.
-        found: the object as it was shown.
+        details: The fields to show before the approval, by name.
+        found: The SiteJob or CertificateSigningRequest, as it was when it was shown.
     """
 
     name: str
@@ -127,7 +127,7 @@ def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
     """Wait until the site's operator has acted on a refusal.
 
     Raises:
-        ClusterError: it has not; an operator of version 0.2 ignores refusals.
+        ClusterError: The operator has not acted in time. An operator of version 0.2 ignores refusals.
     """
     namespace = request.found["metadata"]["namespace"]
     gives_up_at = time.monotonic() + _OPERATOR_ACTS_S
@@ -177,7 +177,7 @@ def approve_site(request: Request, run: Kubectl = kubectl) -> None:
     """Approve exactly the request that was shown.
 
     Raises:
-        ClusterError: it has changed since.
+        ClusterError: The request has changed since it was read.
     """
     condition = {
         "type": "Approved",

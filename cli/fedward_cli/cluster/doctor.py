@@ -21,7 +21,7 @@ from fedward_operator.diagnosis import CHECKED, Level, ObjectProblem, diagnose
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """What is wrong, and what could not be read."""
+    """The problems that `fedward doctor` found, and the checks that it could not make."""
 
     findings: list[ObjectProblem]
     unreadable: list[str]
@@ -40,7 +40,7 @@ class Diagnosis:
 
 
 def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
-    """Check a namespace, or the whole cluster where None.
+    """Diagnose Fedward's objects in a namespace, or in the whole cluster if `namespace` is None.
 
     Raises:
         ClusterError: nothing of Fedward can be read.
@@ -74,7 +74,7 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
 
 
 def _examine_isolation(objects: list[Object], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
-    """Return what opens the trainers of the sites among these objects, and what could not be checked."""
+    """Return the gaps in the network isolation of the sites' trainers, and the checks that could not be made."""
     policies = [each for each in objects if each["kind"] == "SitePolicy"]
     if not policies:
         return [], []

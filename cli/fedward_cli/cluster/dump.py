@@ -14,19 +14,18 @@ _OF_THE_CLUSTER = (
     "pv.kubernetes.io/bound-by-controller",
     "volume.kubernetes.io/selected-node",
 )
-"""Annotations that are wrong in another cluster."""
+"""The annotations that apply only to the original cluster, and that a dump leaves out."""
 
 
 def dump_hub(namespace: str, *, volumes: bool = True, run: Kubectl = kubectl) -> Object:
     """Return a List of the hub's objects, in the order in which they can be created.
 
     Args:
-        namespace: of the hub's release.
-        volumes: include the jobs' claims and the PersistentVolumes that they are bound to.
-        run: runs kubectl.
+        namespace: The namespace of the hub's Helm release.
+        volumes: Include the jobs' claims and the PersistentVolumes that they are bound to.
 
     Raises:
-        ClusterError: there is no hub, or a job would start over after a restore.
+        ClusterError: There is no hub, or a job would start over after a restore.
     """
     hub = find(run, "configmap", "fedward-hub", namespace)
     authority = find(run, "secret", hub["data"]["authority"], namespace) if hub else None

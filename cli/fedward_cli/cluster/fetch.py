@@ -45,7 +45,7 @@ _PROGRAM = ("python3.11", "-m", "fedward_server.export")
 _TRIES = 3
 _LENGTH_BYTES = 4
 _OWN_LABELS = ("fedward.io/", "batch.kubernetes.io/", "job-name", "controller-uid")
-"""Labels with which operator and Job controller find the aggregator's pods; a cluster may require the others."""
+"""The prefixes of the labels that select the aggregator's pods. The reader pod copies all other labels."""
 
 
 def fetch(
@@ -122,7 +122,10 @@ def _aggregator_pod(name: str, namespace: str, run: Kubectl) -> Object:
 
 
 def reader_pod(job: Object, aggregator: Object) -> Object:
-    """Build the pod from the job's aggregator: same image, user, resources and labels; no token, volume read-only."""
+    """Build the pod that reads a job's volume.
+
+    It has the aggregator's image, user, resources and labels, but no token, and mounts the volume read-only.
+    """
     name, namespace, uid = (job["metadata"][field] for field in ("name", "namespace", "uid"))
     spec = aggregator["spec"]
     running = next(each for each in spec["containers"] if each["name"] == "aggregator")
@@ -153,7 +156,7 @@ def reader_pod(job: Object, aggregator: Object) -> Object:
 
 
 def _receive(folder: Folder, pod: str, namespace: str, pipe: Pipe) -> None:
-    """Receive the stream; start again if the connection breaks."""
+    """Copy a job's plan, history and model from the reader pod, and retry if the connection breaks."""
     command = ["exec", pod, *within(namespace), "-c", "reader", "--", *_PROGRAM]
     for attempt in range(1, _TRIES + 1):
         try:

@@ -20,19 +20,22 @@ _SEND_LOG = (
     "with tarfile.open(fileobj=sys.stdout.buffer, mode='w|') as tar:\n"
     "    for path in sorted(glob.glob('/audit/*.jsonl')): tar.add(path, os.path.basename(path))"
 )
-"""Not a module, so that it works in the gateway of every release."""
+"""A program that streams the audit log as a tar archive. It is inline, so that a gateway of any release can run it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """The ε that a data set has spent. After an update without a guarantee, these are None and infinite."""
+    """The ε that a data set has spent, at update level and at patient level.
+
+    After an update without a guarantee, `updates` is None and `patients` is infinite.
+    """
 
     updates: float | None
     patients: float
 
 
 def find_gateway(namespace: str | None) -> str | None:
-    """Return the name of the running gateway's pod. One whose certificate has expired is not ready, but it runs."""
+    """Return the name of the running gateway pod, even if it is not ready, as when its certificate has expired."""
     for pod in listed(kubectl, "pods", "-l", f"{naming.LABEL_COMPONENT}=gateway", *within(namespace)):
         if pod["status"].get("phase") == "Running" and "deletionTimestamp" not in pod["metadata"]:
             return str(pod["metadata"]["name"])
@@ -55,7 +58,7 @@ def copy_log(namespace: str | None, out: Path) -> None:
 
 
 def spent(namespace: str | None, dataset: str, budget: Budget | None, same_patients: Sequence[str] = ()) -> Spent:
-    """Return what a data set has spent, together with those that share its budgets."""
+    """Return the ε that a data set and the data sets in `same_patients` have spent together."""
     delta = ("--delta", str(budget.delta)) if budget else ()
     return Spent(**ask(namespace, "spent", dataset, *same_patients, *delta))
 
@@ -73,7 +76,9 @@ def cohort_key(namespace: str | None) -> bytes:
 
 
 def ask(namespace: str | None, *question: str, given: str | None = None) -> Any:
-    """Return the answer of `fedward_node.gateway.records`; `given` is its input, which no log of the cluster shows.
+    """Run `fedward_node.gateway.records` in the gateway's pod, and return its parsed JSON output.
+
+    `question` holds the arguments. `given` is sent as standard input, which no log of the cluster shows.
 
     Raises:
         ClusterError: there is no gateway, or it is of an earlier release.

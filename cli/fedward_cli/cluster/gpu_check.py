@@ -15,7 +15,7 @@ from fedward_operator.site.admission import gpu_resource
 
 COMPONENT = "gpu-check"
 _PATIENCE_S = 900
-"""Enough to start a node and pull the trainer's image."""
+"""The timeout of the GPU check, which is long enough to start a node and pull the trainer's image."""
 
 
 def check_gpu(namespace: str, say: Callable[[str], None], run: Kubectl = kubectl) -> bool:
@@ -90,7 +90,7 @@ def _wait(name: str, namespace: str, say: Callable[[str], None], run: Kubectl) -
 
 
 def _report(log: str) -> Object:
-    """Find the check's line of JSON among the warnings of libraries."""
+    """Parse the GPU check's JSON result from a pod's log, which may also contain the warnings of libraries."""
     for line in reversed(log.splitlines()):
         with suppress(ValueError):
             found = json.loads(line)

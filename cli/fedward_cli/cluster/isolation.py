@@ -15,7 +15,9 @@ _STANDARD = "networkpolicies.networking.k8s.io"
 
 
 def check_network_policies(operator: Object, policy: Object, run: Kubectl) -> Iterator[ObjectProblem]:
-    """Yield what opens a site's pods, unless its operator reports that itself, as it does from 0.5 on.
+    """Yield a problem if a network policy breaks the isolation of a site's pods.
+
+    Nothing is yielded if the site's operator reports this itself, as it does from version 0.5 on.
 
     Args:
         operator: the Deployment of the site's operator.

@@ -68,7 +68,7 @@ class Kubectl(Protocol):
 
 
 def use(context: str | None, kubeconfig: str | None) -> None:
-    """Choose the cluster for this process; kubectl's default where None."""
+    """Choose the cluster for all later kubectl calls of this process. None selects kubectl's default."""
     _context[:] = ["--context", context] if context else []
     if kubeconfig:
         os.environ["KUBECONFIG"] = kubeconfig
@@ -96,7 +96,7 @@ def piped(arguments: Sequence[str]) -> Iterator[IO[bytes]]:
     """Run kubectl, and give its standard output as bytes.
 
     Raises:
-        ClusterError: it failed; replaces an exception of the block that this caused.
+        ClusterError: kubectl failed. This replaces any exception that the failure caused in the `with` block.
     """
     with ExitStack() as stack:
         stderr = stack.enter_context(TemporaryFile())
@@ -170,7 +170,7 @@ def apply(run: Kubectl, documents: Sequence[Object]) -> None:
 
 
 def within(namespace: str | None) -> list[str]:
-    """Return the option for a namespace; none where None."""
+    """Return kubectl's `--namespace` option, or an empty list if `namespace` is None."""
     return ["--namespace", namespace] if namespace else []
 
 

@@ -23,7 +23,7 @@ _FLUX_NAMESPACE = "helm.toolkit.fluxcd.io/namespace"
 
 
 class ReleaseUnreadableError(Exception):
-    """It is not known which policy the values have; the message says why."""
+    """The SitePolicy in a Helm release's values cannot be read. The message gives the cause."""
 
 
 def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
@@ -60,7 +60,10 @@ def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
 
 
 def _namespace_of_records(release: str, namespace: str, run: Kubectl) -> str:
-    """Return where Helm's records of a release are. A policy that a hook has created lacks Flux's label."""
+    """Return the namespace of a Helm release's Secrets.
+
+    Flux's label is read from the operator's Deployment, because a policy that a hook has created lacks it.
+    """
     if _deployed_records(release, namespace, run):
         return namespace
     operator = find(run, "deployment", "fedward-site-operator", namespace) or {}

@@ -35,9 +35,9 @@ class Invitation:
     Attributes:
         address: host:port of the hub.
         ca: CA of the hub's API server, PEM.
-        token: one-time secret.
-        is_manual: a person at the hub has to approve the site.
-        warning: the API server shortened the lifetime.
+        token: One-time secret.
+        is_manual: A person at the hub has to approve the site.
+        warning: A message if the API server shortened the token's lifetime.
     """
 
     site: str
@@ -77,17 +77,17 @@ def invite(
     """Invite a hospital; an earlier invitation of the same site becomes invalid.
 
     Args:
-        site: its name in the federation.
-        namespace: namespace of the hub's release.
-        expires: lifetime of the invitation: `7d`, `168h`, `30m`.
-        display_name: the hospital's name; unchanged where None.
+        site: The hospital's site name in the federation.
+        namespace: Namespace of the hub's release.
+        expires: Lifetime of the invitation: `7d`, `168h`, `30m`.
+        display_name: The hospital's name; unchanged where None.
         approval: `automatic` or `manual`; unchanged where None.
-        end_membership: invite a site again that joined with manual approval. It is out until it is approved again.
-        run: runs kubectl.
+        end_membership: Whether to invite a site again that has joined with manual approval. This excludes the site
+            until it is approved again.
 
     Raises:
-        InputError: the name or the lifetime is invalid.
-        ClusterError: there is no hub, the site was revoked, or its membership would end.
+        InputError: The name or the lifetime is invalid.
+        ClusterError: There is no hub, the site was revoked, or its membership would end.
     """
     if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,38}[a-z0-9])?", site):
         text = f'"{site}" is no valid site name: use at most 40 lower-case letters, digits and hyphens'

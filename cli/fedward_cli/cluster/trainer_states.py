@@ -12,7 +12,7 @@ from fedward_protocol.plan import Plan
 
 _KINDS = "jobs.batch,persistentvolumeclaims"
 _DELETED_WITHIN = "180s"
-"""Longer than a trainer may take to stop."""
+"""The timeout for deleting a trainer's objects, which is longer than a trainer may take to stop."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,9 +20,9 @@ class TrainerState:
     """What the trainer of one job has left in the cluster.
 
     Attributes:
-        job: the namespace and name at the hub.
-        has_ended: the job has completed, failed or been declined here, so no trainer needs the state.
-        can_start_afresh: no trainer runs, and the state has no local layers, which nothing could restore.
+        job: The FederatedJob's namespace and name at the hub.
+        has_ended: The job has completed, failed or been declined here, so no trainer needs the state.
+        can_start_afresh: No trainer runs, and the state has no local layers, which nothing could restore.
     """
 
     site_job: str
@@ -41,7 +41,10 @@ class TrainerState:
 
 
 def after_decline(site_job: Object) -> str:
-    """Return what becomes of the state of a SiteJob, as that was before a decline."""
+    """Return the message on whether declining a job deletes its trainer's volume.
+
+    `site_job` is the object as it was read before the decline.
+    """
     if _verdict(site_job) != reasons.DECLINED:
         return "From version 0.5 on, the site also deletes the trainer's volume, with its prepared scans and scores."
     name, namespace = site_job["metadata"]["name"], site_job["metadata"]["namespace"]
@@ -52,7 +55,7 @@ def after_decline(site_job: Object) -> str:
 
 
 def trainer_states(namespace: str | None) -> Iterator[TrainerState]:
-    """Yield the states that are left at a site."""
+    """Yield a `TrainerState` for each SiteJob that still has a trainer's Job or volume claim."""
     objects = listed(kubectl, _KINDS, "-l", naming.LABEL_SITE_JOB, *within(namespace))
     owners = {each["metadata"]["labels"][naming.LABEL_SITE_JOB] for each in objects}
     trainers = {

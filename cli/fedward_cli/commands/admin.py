@@ -217,7 +217,7 @@ def _print(output: Format, text: str, document: dict[str, Any]) -> None:
 
 
 def confirm(question: str, yes: bool, output: Format) -> None:
-    """Ask, unless --yes was given; any other answer than yes ends the command."""
+    """Ask for confirmation unless `--yes` was given, and end the command if the user does not confirm."""
     if not yes and output is not Format.TEXT:
         raise InputError("--output asks no questions: add --yes")
     if not yes and not typer.confirm(question):

@@ -19,7 +19,7 @@ Head = Annotated[str | None, typer.Option(help="Hash of the last entry that you 
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
+    """Add the command group `audit` to the CLI."""
     app.add_typer(audit, name="audit")
 
 

@@ -171,7 +171,7 @@ def split(
 
 @contextmanager
 def _progress() -> Iterator[Callable[[str, int], None]]:
-    """Yield a function that advances the bar with a title and a total by one step."""
+    """Yield a callback that takes a progress bar's title and total, and advances that bar by one step."""
     from threading import Lock
 
     from rich.console import Console

@@ -21,7 +21,7 @@ From = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
+    """Add the command group `models` to the CLI."""
     group = typer.Typer()
     group.callback(invoke_without_command=True)(models)
     group.command()(get)

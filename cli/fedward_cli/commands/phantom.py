@@ -16,7 +16,7 @@ _LAYOUT = "brats2023"
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
+    """Add the command `phantom` to the CLI."""
     app.command()(phantom)
 
 

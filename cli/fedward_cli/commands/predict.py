@@ -13,7 +13,7 @@ from fedward_cli.installation import require
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command."""
+    """Add the command `predict` to the CLI."""
     app.command()(predict)
 
 

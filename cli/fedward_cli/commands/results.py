@@ -14,7 +14,7 @@ from fedward_cli.errors import FAILED
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
+    """Add the commands `watch`, `report` and `track` to the CLI."""
     app.command()(watch)
     app.command()(report)
     app.command()(track)

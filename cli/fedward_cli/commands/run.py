@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands."""
+    """Add the commands `run` and `plan` to the CLI."""
     app.command()(run)
     app.command()(plan)
 

@@ -1,4 +1,4 @@
-"""What several commands print."""
+"""Print warnings and choose the progress view, for all commands."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ def _wrap(line: str, width: int) -> str:
 
 
 def progress_view(*, stderr: bool = False, has_summary: bool = False) -> View:
-    """Return a live table on a terminal, and plain lines elsewhere. Little of it stays if a summary follows."""
+    """Return a live table on a terminal, and plain lines elsewhere.
+
+    With `has_summary`, the table disappears at the end, or fewer lines are printed.
+    """
     from rich.console import Console
 
     from fedward_cli.terminal.view import FewLines, Lines, LiveTable

@@ -1,4 +1,4 @@
-"""Survey folders and compare them."""
+"""Inspect the data sets of `fedward data check`, and compare them with each other."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def check_folders(
     progress: Progress = no_progress,
     targets: Wanted | None = None,
 ) -> CheckReport:
-    """Survey each folder; one that is refused as a whole has that as its problem.
+    """Inspect each data set, and compare them. A folder that cannot be opened is reported as a problem.
 
     Raises:
         InputError: a folder does not exist.
@@ -109,4 +109,4 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
 
 
 Report = CheckReport
-"""The name of this class up to 0.5."""
+"""The name of `CheckReport` up to version 0.5."""

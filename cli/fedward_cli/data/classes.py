@@ -1,4 +1,4 @@
-"""Carry the classes of a data set into the parts of `data split`, and warn of what they become there."""
+"""Copy a data set's classes into the parts of `data split`, and warn of rare or unevenly distributed classes."""
 
 from __future__ import annotations
 
@@ -18,12 +18,15 @@ from fedward_protocol.spreadsheets import copied_csv
 
 @dataclass(frozen=True, slots=True)
 class Classes:
-    """A source as it is read for classification, even if it is split with its masks."""
+    """The class labels of the data set to split, which may also have segmentation masks."""
 
     folder: Folder
 
     def add_to(self, cases: Sequence[Case]) -> list[Case]:
-        """Give cases with masks their classes and rows, and join those that the table gives one patient."""
+        """Return the cases with their classes and table rows.
+
+        Cases that the table assigns to one patient share a patient.
+        """
         by_images = {case.image_files: case for case in self.folder.cases}
         classified = []
         for case in cases:
@@ -32,7 +35,10 @@ class Classes:
         return with_common_patients(classified, self.folder.cases)
 
     def write_table(self, cases: Sequence[Case], target: Path, *, with_split: bool) -> None:
-        """Write the rows of these cases, if they have any. Several tables become one, with the columns of the first."""
+        """Write the label table's rows of these cases into the folder `target`, if the cases have any.
+
+        Several tables are merged into one, with the columns of the first.
+        """
         lines = {(case.table, line) for case in cases for line in case.lines}
         if not self.folder.table or not lines:
             return
@@ -49,7 +55,7 @@ class Classes:
         (target / TABLE).write_bytes(copied_csv(rows).encode())
 
     def are_read_back(self, cases: Sequence[Case], target: Path) -> bool:
-        """Return whether a written part has the classes of its cases.
+        """Return whether reading the written folder `target` gives the same classes as `cases` have.
 
         Raises:
             RefusedError: it cannot be read.
@@ -72,7 +78,7 @@ class Classes:
 
 
 def _compared(cases: Sequence[Case]) -> list[tuple[str, str, str]]:
-    """Return each known class with the name of its case's file."""
+    """Return the sorted (image file name, target, class) of each known class of the cases."""
     return sorted(
         (case.image_files[0].name, target, class_name(name))
         for case in cases

@@ -16,7 +16,10 @@ from fedward_imaging.importing.report import CannotImportError, ImportReport, Pr
 def run_annotation_import(
     export: Export, out: Path | None, progress: Progress, line_width: int | None = None
 ) -> tuple[str, bool]:
-    """Import, or without `out` only try it. Return the text to print, and whether all went well."""
+    """Import an annotation tool's export, or make a dry run if `out` is None.
+
+    Return the text to print, and whether there were no problems.
+    """
     report = ImportReport()
     try:
         import_annotations(export, out, report, progress, line_width)

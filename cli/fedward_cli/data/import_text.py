@@ -61,14 +61,14 @@ def draft_text(inventory: Inventory, rules: Rules, report: ImportReport) -> str:
 
 
 def finding_lines(kind: str, findings: Findings) -> Iterator[str]:
-    """Yield each message with its count and its first places."""
+    """Yield the lines that list each finding's message, its count, and the first few places where it occurred."""
     for message, places in sorted(findings.places.items()):
         yield visible(f"{kind} ({len(places)}): {message}")
         yield from (f"    {visible(place)}" for place in sorted(places)[:_SHOWN_PLACES])
 
 
 def refusal_lines(report: ImportReport) -> Iterator[str]:
-    """Yield what an import that could not start has found."""
+    """Yield the lines that list the skipped files and the problems of a refused import."""
     yield from map(visible, _left_out(report))
     yield from finding_lines("problem", report.problems)
 

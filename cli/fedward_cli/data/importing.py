@@ -27,7 +27,7 @@ from fedward_imaging.importing.state import DOWNLOADS, check_places, default_sta
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """The source, and the options for a PACS."""
+    """The folder, archive or PACS address to import from, and the options for a PACS."""
 
     source: str
     studies: Path | None
@@ -51,7 +51,11 @@ def run_import(
     targets: Sequence[str] = (),
     line_width: int | None = None,
 ) -> tuple[str, bool]:
-    """Import, or without `out` draft rules. Return the text to print, and whether all went well."""
+    """Import DICOM or annotations into `out`.
+
+    If `out` is None, make a dry run, which drafts the rules for DICOM. Return the text to print, and whether the import
+    succeeded completely.
+    """
     rules = load_rules(rules_file) if rules_file else None
     state = state or default_state()
     workers = workers or cores()

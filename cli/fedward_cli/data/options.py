@@ -1,4 +1,4 @@
-"""What `data check` and `data split` both take."""
+"""Parse the options that `data check` and `data split` share."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.plan import Data
 
 Progress = Callable[[str, int], None]
-"""Called after each step of a task, from any thread, with its title and its number of steps."""
+"""A callback that receives a task's title and total number of steps. Any thread may call it, once for each step."""
 
 
 def no_progress(_title: str, _total: int) -> None:
-    """Show nothing."""
+    """Ignore a progress update."""
 
 
 def wanted_targets(options: Sequence[str]) -> Wanted:
-    """Return the targets of `--target`. One without classes has those that a data set has."""
+    """Parse the `--target` options. A target that lists no classes takes them from the data set."""
     if not all(map(str.strip, options)):
         raise InputError("--target needs the name of a column of labels.csv, such as diagnosis")
     return dict({class_name(name): (name, classes) for name, classes in map(parse_target, options)}.values())
@@ -36,7 +36,7 @@ def parse_target(option: str) -> tuple[str, tuple[str, ...]]:
 
 
 def data_section(layout: str, patient_pattern: str | None) -> Data:
-    """Return the options as a job's `data`, or raise InputError."""
+    """Build a job's `data` section from `--format` and `--patient-pattern`, or raise an InputError."""
     if layout == "files":
         raise InputError("--format files: only its training program can read such a data set; choose another format")
     try:

@@ -12,11 +12,11 @@ from fedward_imaging.importing.report import CannotImportError
 _MAX_NBYTES = 16 << 20
 _UID = re.compile(r"[0-9]+(\.[0-9]+){3,}|2\.25\.[0-9]{5,}")
 _LONGEST_UID = 128
-"""The standard allows 64 characters, which some anonymisers exceed."""
+"""The longest UID that is accepted. DICOM allows 64 characters, but some anonymisers exceed that."""
 
 
 def read_studies(path: Path) -> list[str]:
-    """Read one Study Instance UID from each line of a list or table. Titles above the first are skipped."""
+    """Read one Study Instance UID from each line of a list or table, and skip headings above the first UID."""
     studies: dict[str, None] = {}
     for number, line in enumerate(_read(path).splitlines(), 1):
         cells = re.findall(r"[^\s,;|\"'=\ufeff\u200b\x1a]+", line)

@@ -52,7 +52,10 @@ def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
 
 
 def _chosen(found: Survey, most: int) -> list[str]:
-    """Take cases in turn from each warning and from an even selection of all. Those with a warning come first."""
+    """Choose at most `most` cases to draw, and return their names, with the cases that have a warning first.
+
+    Cases are taken in turn from each warning and from an evenly spaced sample of the data set.
+    """
     names = [case.name for case, _ in found.sides]
     spread = names[:: max(1, len(names) // most)]
     rarest_first = sorted((notice.cases for notice in found.notices), key=len)

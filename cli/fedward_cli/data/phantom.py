@@ -32,7 +32,7 @@ FIELD_MM = 190.0
 BRAIN_MM = (150.0, 186.0, 155.0)
 """The box that a volume with unequal edges must cover."""
 BRAIN_CENTRE_MM = (0.5, -17.0, 5.0)
-"""In MNI coordinates."""
+"""The centre of the brain in MNI coordinates."""
 
 NECROSIS, OEDEMA, ENHANCING = 1, 2, 3
 """Labels of BraTS 2023."""
@@ -95,7 +95,7 @@ SITES = (
     Site("east", (3, 3), (3, 3), blur=0.0, noise=0.12),
     Site("west", (1, 3), (2, 4), blur=0.9, noise=0.10),
 )
-"""The smaller a site, the fewer high-grade tumours and the poorer the scanner."""
+"""The default hospitals. The smaller a site, the fewer high-grade tumours it has and the poorer its scanner is."""
 
 _TABLE = (
     ((65, 12), (11, 2)),
@@ -120,10 +120,10 @@ TABLE_SITES = tuple(
 
 
 def parse_size(text: str) -> int | tuple[int, ...]:
-    """Read "32" or "240x240x155".
+    """Parse `--size`, such as "32" or "240x240x155", into a cube's edge or a shape in voxels.
 
     Raises:
-        InputError: it is neither, or out of range.
+        InputError: The text has neither form, or a number is out of range.
     """
     is_well_formed = re.fullmatch(r"\d{1,4}(x\d{1,4}x\d{1,4})?", text.lower())
     edges = tuple(map(int, text.lower().split("x"))) if is_well_formed else ()
@@ -138,14 +138,14 @@ def write_sites(
     """Write a folder for each site, and return the name of each patient when it is written.
 
     Args:
-        out: a new folder; nothing is written if it has the same data already.
-        sites: the hospitals.
-        size: edge of the volumes in voxels, or all three.
-        seed: the same seed gives the same bytes.
+        out: A new folder; nothing is written if it has the same data already.
+        sites: The hospitals.
+        size: The edge of a cubic volume in voxels, or the lengths of all three edges.
+        seed: The same seed gives the same bytes.
         layout: brats2023 or brats2021.
 
     Raises:
-        InputError: the folder contains other data.
+        InputError: The folder contains other data.
     """
     if layout not in _NAMINGS:
         raise InputError(f"--format {layout}: must be {' or '.join(_NAMINGS)}")
@@ -208,7 +208,7 @@ def warp_atlas(size: int, rng: np.random.Generator) -> Volume:
 
 @cache
 def read_atlas(spacing: float) -> tuple[Volume, NDArray[np.floating]]:
-    """Read the tissues at 1 mm, without detail finer than `spacing`, and the position of their first voxel."""
+    """Return the atlas's tissue maps on a 1 mm grid, smoothed to `spacing`, and the position of their first voxel."""
     # Found without importing nilearn, which would load scikit-learn.
     package = importlib.util.find_spec("nilearn")
     assert package is not None
@@ -228,7 +228,7 @@ def _positions(size: int) -> Volume:
 
 
 def smooth_field(size: int, knots: int, rng: np.random.Generator) -> Volume:
-    """Interpolate normally distributed values at `knots` points along each axis."""
+    """Return a smooth random cube of edge `size`, interpolated from `knots` normal samples along each axis."""
     field: Volume = ndimage.zoom(rng.standard_normal((knots, knots, knots)), size / knots)
     return field
 
@@ -251,7 +251,10 @@ def grow_tumour(tissues: Volume, rng: np.random.Generator, *, is_high_grade: boo
 def scan(
     tissues: Volume, labels: NDArray[np.uint8], site: Site, scanner: np.random.Generator, rng: np.random.Generator
 ) -> dict[str, NDArray[Any]]:
-    """Return the four contrasts as the scanner of a site stores them; `scanner` is the same for all its patients."""
+    """Simulate a patient's four MRI contrasts on a site's scanner.
+
+    The generator `scanner` draws the scanner's properties, so it has the same seed for all patients of a site.
+    """
     unit, images = scanner.uniform(400, 1600), {}
     for contrast, intensities in CONTRASTS.items():
         image = np.tensordot(intensities[:3], tissues, 1)

@@ -26,7 +26,7 @@ from fedward_cli.folders.synthetic import MARKER, mark_synthetic
 SHAPE = (112, 128, 8)
 SPACING_MM = (1.6, 1.6, 7.0)
 _SLAB_CENTRE_MM = (0.0, 0.0, 18.0)
-"""The slices lie above the eyes, which the atlas lacks."""
+"""The centre of the stack of slices. It lies above the eyes, which the atlas lacks."""
 NEW = "new"
 """The folder with one further patient of each hospital, without a mask."""
 
@@ -80,7 +80,7 @@ HOSPITALS = (
     Hospital("east", 6, 3, 6, blur=0.0, noise=0.04),
     Hospital("west", 3, 3, 16, blur=0.6, noise=0.03),
 )
-"""The smallest has the most test patients, so that its gain from joining can be measured."""
+"""The demo's hospitals. The smallest has the most test patients, so that its gain from joining can be measured."""
 
 
 def write_hospitals(out: Path, hospitals: Sequence[Hospital], seed: int = 0) -> Iterator[str]:
@@ -218,7 +218,7 @@ def _positions() -> Volume:
 
 
 def _random_field(scale_mm: float, rng: np.random.Generator) -> Volume:
-    """Interpolate normally distributed values that lie about `scale_mm` apart."""
+    """Return a smooth random volume, interpolated from normal samples that lie about `scale_mm` apart."""
     matrices = _interpolation_matrices(scale_mm)
     field: Volume = rng.standard_normal([len(each) for each in matrices])
     for matrix in matrices:  # axis by axis, which is many times faster than ndimage.zoom

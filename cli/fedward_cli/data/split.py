@@ -43,10 +43,10 @@ class SplitResult:
     """What `split_dataset` wrote.
 
     Attributes:
-        parts: the sites by name, then "test" if there is one.
-        left_out: why cases of the source cannot be used.
-        notices: warnings about the source, and about the classes of the parts.
-        targets: those that the parts are for, unless they are to be segmented.
+        parts: The sites by name, then "test" if there is one.
+        left_out: Why cases of the source cannot be used.
+        notices: Warnings about the source, and about the classes of the parts.
+        targets: The classification targets of the parts; empty for segmentation.
     """
 
     parts: dict[str, Part]
@@ -72,20 +72,20 @@ def split_dataset(
     """Copy the cases that a job would use into one data set for each site. After an error, none is left behind.
 
     Args:
-        source: the data set, which is only read.
-        out: a new or empty folder.
-        sites: their number; by default that of the shares, or four.
-        shares: relative numbers of patients; each site gets at least one.
-        test: share of all patients for `out/test`. Which ones does not depend on sites and shares.
-        seed: the same one gives the same split on every machine.
-        targets: copy the cases that have a class of these, without masks.
-        patient_pattern: as `data.patientPattern`.
-        layout: as `data.format`.
-        threads: number of cases read at a time.
-        progress: reports reading and copying.
+        source: The data set, which is only read.
+        out: A new or empty folder.
+        sites: The number of sites. The default is the number of `shares`, or else four.
+        shares: Relative numbers of patients; each site gets at least one.
+        test: The share of all patients for `out/test`. Their selection does not depend on `sites` and `shares`.
+        seed: The same seed gives the same split on every machine.
+        targets: The classification targets. If any are given, the cases with a class are copied, without masks.
+        patient_pattern: A regular expression whose first group is the patient in a case's name.
+        layout: The layout of the source folder, as in a job's `data.format`.
+        threads: Number of cases read at a time.
+        progress: Reports reading and copying.
 
     Raises:
-        InputError: an argument or the data set cannot be used.
+        InputError: An argument or the data set cannot be used.
     """
     data = data_section(layout, patient_pattern)
     if sites is None:
@@ -179,7 +179,10 @@ def _used_cases(source: Path, checked: CheckedDataset[None]) -> list[Case]:
 def _distribute(
     cases: Sequence[Case], sites: int, shares: Sequence[float] | None, test: float, seed: int
 ) -> dict[str, list[Case]]:
-    """Distribute the patients declared for validation apart from the others, so that each site gets both."""
+    """Assign the cases to the sites and the test set, by patient.
+
+    Patients who are declared for validation are distributed separately, so that each site gets its share of them.
+    """
     held_out = {case.patient for case in cases if case.side == VALIDATION}
     validation = _shuffled(held_out, seed)
     training = _shuffled({case.patient for case in cases} - held_out, seed)
@@ -211,7 +214,7 @@ def _shuffled(patients: Iterable[str | None], seed: int) -> list[str | None]:
 
 
 def _apportion(total: int, shares: Sequence[float]) -> list[int]:
-    """Give each share one, then the others one by one to the share that lacks most."""
+    """Divide `total` into whole numbers in proportion to `shares`, with at least one each if `total` allows."""
     quotas = [share / sum(shares) * total for share in shares]
     counts = [0] * len(shares)
     for _ in range(total):

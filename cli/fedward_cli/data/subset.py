@@ -40,7 +40,7 @@ _CASES = "cases.csv"
 _LISTS = ("training", "validation", "val", "valid", "dataset")
 _ABOUT_CASES = (*_LISTS, "test", "testing", "numTraining", "numValidation", "numTest", "validationFold", "patients")
 _RESOLVED = ("labelTable", "splitColumn", "patientFolder")
-"""A subset has their result in its labels.csv, split.json and "patients"."""
+"""The dataset.json keys that a subset drops, because its labels.csv, split.json and "patients" replace them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +48,12 @@ class Source:
     """A data set to copy from.
 
     Attributes:
-        folder: its cases.
-        base: the deepest folder that holds dataset.json and all cases; paths below it are kept.
+        folder: The data set's cases, channels and labels.
+        base: The deepest folder that holds dataset.json and all cases; paths below it are kept.
         document: dataset.json as it was read.
-        meaning: what the dataset.json of every subset holds.
-        credits: files such as LICENSE.
-        classes: if it has any.
+        meaning: The fields of dataset.json that all subsets share, such as channels and labels.
+        credits: Files such as LICENSE.
+        classes: The class labels, if the data set has any.
     """
 
     folder: Folder
@@ -95,7 +95,7 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
 
 
 def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: Callable[[], None]) -> tuple[str, ...]:
-    """Write cases with their patients and sides into a new folder, and return the names that they have there.
+    """Copy cases into a new data set with their patients and splits, and return the names that they have there.
 
     Raises:
         InputError: the copy would not be read like the source.
@@ -144,7 +144,7 @@ def _files(case: Case) -> list[Path]:
 
 
 def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
-    """List and count the cases in the form that the source uses."""
+    """Return the dataset.json fields that list and count the cases, in the form that the source uses."""
     is_listed = any(source.document.get(key) for key in ("channel_names", "modality")) and source.folder.targets
     if source.folder.format not in LISTED_FORMATS and not is_listed:
         return {}
@@ -176,7 +176,7 @@ def _has_numbered_files(case: Case) -> bool:
 
 
 def _images(source: Source, case: Case) -> list[str]:
-    """List a case's files. Positions give the channels, so a missing file is listed too."""
+    """List a case's image paths in channel order, with a placeholder path for each missing channel."""
     paths = list(case.image_files)
     channels = source.folder.channels
     first = paths[0]

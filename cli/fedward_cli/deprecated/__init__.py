@@ -1,1 +1,1 @@
-"""What the first release's commands and options do, which `--help` no longer lists."""
+"""The implementation of the first release's commands and options that `--help` no longer lists."""

@@ -18,7 +18,7 @@ from fedward_protocol.pki import Authority, ca_fingerprint
 
 _ROTATED = "fedward.io/rotated"
 _PROPAGATION = timedelta(minutes=3)
-"""A kubelet refreshes a mounted Secret every minute or two."""
+"""The time to wait between rotation steps, because a kubelet refreshes a mounted Secret every minute or two."""
 
 
 def find_authority(namespace: str) -> tuple[str, Object]:
@@ -38,7 +38,7 @@ def find_authority(namespace: str) -> tuple[str, Object]:
 
 
 class Rotation:
-    """The state of a hub's authority.
+    """The state of the rotation of a hub's certificate authority.
 
     Attributes:
         step: what the next step does, in the words that the first release printed.
@@ -68,7 +68,7 @@ class Rotation:
 
     @property
     def obstacle(self) -> str | None:
-        """Why the next step should wait."""
+        """The reason why the next rotation step should wait, or None."""
         rotated = read_time(self._secret["metadata"].get("annotations", {}).get(_ROTATED))
         if rotated and self._now < rotated + _PROPAGATION:
             return f"the last step may not have reached every pod; continue after {rotated + _PROPAGATION:%H:%M:%S} UTC"
@@ -96,7 +96,7 @@ class Rotation:
         }
 
     def take_step(self) -> None:
-        """Write the Secret, which the hub's operator watches.
+        """Take the next rotation step by replacing the CA's Secret, which the hub's operator watches.
 
         Raises:
             ClusterError: a controller manages the Secret, or it has changed since it was read.

@@ -51,7 +51,7 @@ def _of_job(job: Object) -> Iterator[Object]:
 
 
 def _portable(found: Object) -> Object:
-    """Leave out what the cluster added."""
+    """Return a Kubernetes object without its status and without the metadata that the cluster added."""
     kept = ("name", "namespace", "labels", "annotations")
     metadata = {name: value for name, value in found["metadata"].items() if name in kept}
     metadata.get("annotations", {}).pop("kubectl.kubernetes.io/last-applied-configuration", None)

@@ -91,7 +91,7 @@ def _of_event(event: Object) -> Object:
 
 
 def of_sites(namespace: str | None) -> Object:
-    """Read the sites with their jobs and certificates, as far as the user may."""
+    """Return the `--output` document of `sites`, with the jobs and certificates that the user may read."""
     unseen: list[str] = []
 
     def permitted(kind: str, *options: str) -> list[Object]:

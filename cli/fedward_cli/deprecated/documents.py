@@ -42,7 +42,7 @@ class Documents(View):
 
 
 def of_progress(progress: Progress) -> Document:
-    """Return the document of `watch`."""
+    """Return the document that `fedward watch --output` prints for a job's progress."""
     names = ("name", "namespace", "state", "round", "rounds", "attempt", "metric", "value", "started", "outcome")
     sites = [
         {
@@ -59,7 +59,7 @@ def of_progress(progress: Progress) -> Document:
 
 
 def of_run(out: Path) -> Document:
-    """Return the document of `describe`."""
+    """Return the document that `fedward describe --output` prints for a local run."""
     progress = read_progress(out)
     result = read_result(out)
     findings = [_finding("wrong", result.failure, out)] if result.failure else []
@@ -97,7 +97,7 @@ def _finding(level: str, problem: Problem, out: Path) -> Document:
 
 
 def of_log_line(process: str, line: str) -> Document:
-    """Return a document of `logs`."""
+    """Return the document that `fedward logs --output` prints for one log line."""
     try:
         fields = json.loads(line) if line.startswith("{") else None
     except (ValueError, RecursionError):
@@ -106,7 +106,7 @@ def of_log_line(process: str, line: str) -> Document:
 
 
 def of_verdict(log: Path, verdict: Verdict) -> Document:
-    """Return one log of `audit verify`."""
+    """Return the entry that `fedward audit verify --output` prints for one audit log."""
     return {
         "log": str(log),
         "intact": verdict.is_intact,
@@ -119,7 +119,7 @@ def of_verdict(log: Path, verdict: Verdict) -> Document:
 
 
 def of_plan(job: JobFile) -> Document:
-    """Return the document of `plan`."""
+    """Return the document that `fedward plan --output` prints."""
     from fedward_cli.local.plan import notes, site_settings
 
     if not job.policies:

@@ -18,7 +18,7 @@ _TIMEOUT_S = 2.0
 
 
 class MetricsPage(Collector):
-    """Joins the pages of several processes, without those that do not answer."""
+    """A Prometheus collector that merges the metrics of several processes, and skips unreachable processes."""
 
     def __init__(self) -> None:
         self._addresses: tuple[str, ...] = ()

@@ -71,7 +71,7 @@ def follow_run(out: Path) -> Iterator[Progress]:
 
 
 def log_lines(out: Path, site: str | None, since: str | None, *, follow: bool) -> Iterator[tuple[str, str]]:
-    """Yield process and line in the order of time; with `follow`, until the run ends.
+    """Yield (process, line) from a run's logs in chronological order. With `follow`, continue until the run ends.
 
     Raises:
         InputError: there are no such logs, or `since` is no duration.
@@ -100,7 +100,7 @@ def _earliest(since: str) -> str:
 
 
 class _Log:
-    """A growing log file; a line without a time has that of the line before."""
+    """A reader of a growing log file. A line without a timestamp takes the timestamp of the previous line."""
 
     def __init__(self, file: Path) -> None:
         self._file = file

@@ -1,1 +1,1 @@
-"""The folders that hold a model: that of a run, a bundle, and the copy of a site."""
+"""The folders that hold a model: a run's folder, a bundle, and a site's copy."""

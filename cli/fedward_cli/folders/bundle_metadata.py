@@ -54,7 +54,7 @@ def licence(plan: Plan) -> str:
 
 
 def notice(plan: Plan) -> dict[str, str]:
-    """Return the file NOTICE by its name if the model is built on pretrained weights, otherwise nothing."""
+    """Return `{"NOTICE": text}` if the model is built on pretrained weights, and otherwise an empty dictionary."""
     name = plan.model.network and plan.model.network.pretrained
     return {"NOTICE": f"This model is built on {PRETRAINED[name].credit()}.\n"} if name else {}
 
@@ -88,7 +88,7 @@ def _required_packages(plan: Plan, network: Network) -> list[str]:
 
 
 def _version(package: str) -> str:
-    """Return the installed version; on a machine that cannot train, the lowest that Fedward accepts."""
+    """Return a package's installed version, or the lowest version that Fedward accepts if it is not installed."""
     try:
         return version(package).partition("+")[0]
     except PackageNotFoundError:
@@ -96,7 +96,7 @@ def _version(package: str) -> str:
 
 
 def lowest_version(package: str) -> str:
-    """Return the lower limit of one of Fedward's own requirements."""
+    """Return the lowest version of a package that Fedward's requirements allow."""
     limits = (each.partition(";")[0].strip() for each in requires("fedward") or ())
     own = next(each for each in limits if each.startswith((f"{package}>", f"{package}<")))
     return own.partition(">=")[2].partition(",")[0]

@@ -29,7 +29,7 @@ WEIGHTS = "models/model.safetensors"
 
 
 def write_monai_bundle(folder: Folder, plan: Plan) -> None:
-    """Write the bundle of a segmentation, or return a job's own one with its weights."""
+    """Write the MONAI bundle of a segmentation model, or the job's own bundle, with the trained weights."""
     write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
     _add_weights(folder.model, _cleared_weights(folder))
     _add_scan_encoder(folder, plan)
@@ -38,7 +38,10 @@ def write_monai_bundle(folder: Folder, plan: Plan) -> None:
 
 
 def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str, float]) -> None:
-    """Write a classifier. A linear head gets its backbone if this machine has it, and loses the solver's gradients."""
+    """Write a classifier's bundle.
+
+    A linear head is written without the solver's gradients, and with its backbone if this machine has those weights.
+    """
     description = describe(plan, None, thresholds).model_dump(mode="json", by_alias=True)
     write_files(folder.bundle, {DESCRIPTION: json.dumps(description, indent=2) + "\n", **notice(plan)})
     weights = _cleared_weights(folder)
@@ -55,14 +58,14 @@ def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str,
 
 
 def write_files(folder: Path, files: Mapping[str, str]) -> None:
-    """Write texts by their paths in a folder."""
+    """Write text files into a folder. `files` maps each relative path to its content."""
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text, encoding="utf-8")
 
 
 def _add_backbone(folder: Folder) -> None:
-    """Add the frozen part of a probe, or else a note on where to get it."""
+    """Copy the frozen DINOv2 backbone into the bundle, or write a note on where to get it."""
     copy = (folder.bundle / WEIGHTS).with_name(BACKBONE)
     note = copy.with_suffix(".missing.txt")
     try:
@@ -74,7 +77,7 @@ def _add_backbone(folder: Folder) -> None:
 
 
 def _add_scan_encoder(folder: Folder, plan: Plan) -> None:
-    """Add the encoder with which `fedward predict` finds scans of another kind, and its terms."""
+    """Add the encoder with which `fedward predict` detects unfamiliar scans, and its licence notice, to the bundle."""
     if not plan.training.prediction_checks:
         return
     try:
@@ -86,7 +89,7 @@ def _add_scan_encoder(folder: Folder, plan: Plan) -> None:
 
 
 def _cleared_weights(folder: Folder) -> Path:
-    """Return the path of the bundle's weights, without the files of an earlier model."""
+    """Delete any earlier weights from the bundle, and return the path for the new weights."""
     path = folder.bundle / WEIGHTS
     path.parent.mkdir(exist_ok=True)
     path.unlink(missing_ok=True)

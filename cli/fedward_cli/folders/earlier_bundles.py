@@ -17,7 +17,9 @@ _IMPLIED = ("_target_", "spatial_dims", "in_channels", "out_channels")
 
 
 def read_earlier_bundle(bundle: Path) -> Description:
-    """Recover a model's settings. Each region has its own name in place of its labels' names.
+    """Recover a model's settings from a bundle of version 0.1.
+
+    Such a bundle does not record the labels of a region, so the region's name stands in for them.
 
     Raises:
         InputError: the built-in task did not deliver this bundle, or it is damaged.

@@ -85,8 +85,7 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     A job that brought its own bundle gets that one back, with a loader beside it.
 
     Args:
-        plan: the job.
-        label_values: those of the data set, for a plan without `data.labelValues`.
+        label_values: The data set's label values, which are used if the plan has no `data.labelValues`.
     """
     if plan.model.bundle is not None:
         files = plan.model.bundle.files
@@ -110,7 +109,7 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
 
 
 def _sources(plan: Plan, network: Network) -> dict[str, str]:
-    """Return the source of a network and an inferer that MONAI lacks."""
+    """Return the Python source files, by name, of the job's network and inferer if MONAI lacks them."""
     modules = []
     if network.name in _MODULES:
         modules += [(_SEGMENTATION, _MODULES[network.name]), (_SEGMENTATION, "slice_network")]
@@ -132,7 +131,7 @@ def _loader(config: str, build: str = _OF_NETWORK_DEF) -> str:
 
 
 def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None) -> dict[str, Any]:
-    """Describe prediction as the trainer does it, and the way back to the scan's own grid.
+    """Build `configs/inference.json`, which predicts like the trainer and resamples to the scan's own grid.
 
     `cases` are images with all channels, or lists of one file for each channel.
     """
@@ -198,7 +197,7 @@ def _inferer(plan: Plan) -> dict[str, Any]:
 
 
 def _trained(plan: Plan) -> dict[str, str]:
-    """Load the weights, and take from them the outputs of which only the largest component is kept."""
+    """Return the config entries that load the weights and select the outputs that keep only their largest component."""
     loaded = "$load_file(@bundle_root + '/models/model.safetensors')"
     trained = f"${{name: each for name, each in @tensors.items() if name not in {_BESIDE_THE_NETWORK}}}"
     if not plan.training.largest_component:
@@ -214,7 +213,7 @@ def _trained(plan: Plan) -> dict[str, str]:
 
 
 def _postprocessing(plan: Plan, label_values: Sequence[LabelValue] | None) -> list[dict[str, Any]]:
-    """Write a label map for softmax, and for sigmoid a mask for each region, because those may overlap."""
+    """Return the transforms that save a label map for softmax, or a mask for each region for sigmoid."""
     steps: list[dict[str, Any]] = [
         {"_target_": "Activationsd", "softmax" if is_softmax(plan) else "sigmoid": True},
         {"_target_": "ResampleToMatchd", "key_dst": "cropped", "mode": "bilinear", "padding_mode": "border"},

@@ -107,7 +107,7 @@ class Folder:
 
 @contextmanager
 def locked(folder: Folder) -> Iterator[None]:
-    """Hold the folder for this process; the lock ends with the process.
+    """Lock a run's folder for the `with` block. The lock is also released if the process dies.
 
     Raises:
         InputError: another run holds it.

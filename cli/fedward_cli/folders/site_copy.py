@@ -26,7 +26,7 @@ _RESEND = "for a classifier's linear head, ask for `fedward models resend` or th
 
 
 class KeptFiles(Protocol):
-    """A site's model store, wherever it is."""
+    """A site's model store, in a gateway's pod or in a local folder."""
 
     def copy(self, receipt: Receipt, name: str, out: IO[bytes]) -> None:
         """Write one file of a kept model to `out`."""
@@ -38,13 +38,12 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
     A linear head is copied without its solver's memory, which shows whose scans trained it.
 
     Args:
-        store: the site's.
-        receipt: of the model.
-        out: a new or empty folder, or an earlier copy of this model.
-        weights: the delivered model from elsewhere, in place of the store's.
+        receipt: The receipt of the model to copy.
+        out: A new or empty folder, or an earlier copy of this model.
+        weights: A file with the delivered model, to copy in place of the store's weights.
 
     Raises:
-        InputError: the folder is in use, or a file is missing or damaged.
+        InputError: The folder is in use, or a file is missing or damaged.
     """
     _check_weights(receipt, weights)
     if out.exists() and not _is_usable(out, receipt):
@@ -79,10 +78,10 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
 
 
 def read_folder(folder: Path) -> tuple[Plan, Path, dict[str, float]]:
-    """Return the plan and the file with this site's whole model, both checked, and a classifier's thresholds.
+    """Verify a site's copy of a model, and return its plan, the path of its weights and a classifier's thresholds.
 
     Raises:
-        InputError: one of them is missing or was changed.
+        InputError: The receipt, the plan or the weights are missing or were changed.
     """
     try:
         receipt = Receipt.model_validate_json((folder / RECEIPT).read_bytes())
@@ -133,14 +132,17 @@ def _matches(path: Path, expected: KeptFile) -> bool:
 
 
 def with_written(receipt: Receipt, path: Path) -> Receipt:
-    """Return a receipt that also lists a file of the folder, as it is now."""
+    """Return a copy of the receipt that records the current digest and size of the file at `path`."""
     found = digest_file(path)
     file = KeptFile(sha256=found.digest.hex(), nbytes=found.nbytes, round=receipt.model.round)
     return receipt.with_file(path.name, file)
 
 
 def _merge_local(folder: Path) -> None:
-    """Write the site's whole model. The trainer's file may replace only the tensors that the plan names."""
+    """Merge the site's local layers into the delivered model, and write the result as `SITE_MODEL`.
+
+    The trainer's file may replace only the tensors that `model.local` names.
+    """
     patterns = read_plan(folder).model.local
     delivered = read_tensors(folder / MODEL)
     own = read_tensors(folder / LOCAL)
@@ -151,6 +153,6 @@ def _merge_local(folder: Path) -> None:
 
 
 def _quote_formulas(path: Path) -> None:
-    """Keep a spreadsheet from running what the researcher's code wrote into a table."""
+    """Escape the formulas in a CSV file from the researcher's code, so that a spreadsheet does not run them."""
     text = path.read_text(encoding="utf-8-sig", errors="replace")
     path.write_text(requote(text), encoding="utf-8-sig", newline="")

@@ -1,4 +1,4 @@
-"""Remove from a model's weights what shows whose scans trained it, and what no prediction needs."""
+"""Remove the statistics that reveal a model's training scans from its weights. Prediction does not need them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ def disclosure_warning(weights: Path) -> str | None:
 
 
 def strip_weights(source: Path, target: Path) -> list[str]:
-    """Write a copy that predicts the same, and return what it lacks.
+    """Copy weights without the scan covariance and the solver's gradients, and describe what was removed.
+
+    The copy makes the same predictions.
 
     Raises:
         RefusedError: the source is no safetensors file of Fedward, or the disk is full.

@@ -33,10 +33,10 @@ class TrainedModel:
     """A model of the built-in task.
 
     Attributes:
-        run: the folder of its run; None for a bundle alone.
-        has_label_names: whether the plan has the labels of each region; a bundle of version 0.1 names only regions.
-        has_local_layers: whether the weights include a site's values of `model.local`.
-        thresholds: of a classifier, by the key of a class.
+        run: The folder of its run; None for a bundle alone.
+        has_label_names: Whether the plan has the labels of each region; a bundle of version 0.1 names only regions.
+        has_local_layers: Whether the weights include a site's values of `model.local`.
+        thresholds: A classifier's decision thresholds, by class key.
     """
 
     plan: Plan
@@ -85,7 +85,10 @@ def open_model(path: Path) -> TrainedModel:
 
 
 def earlier_model(weights: Path) -> EarlierModel | None:
-    """Describe weights that lie in their run, bundle or hospital's copy; None for others, or a damaged folder."""
+    """Return the plan and thresholds of a weights file, from the run, bundle or hospital's copy that contains it.
+
+    Return None if the file is in no such folder, or if that folder is damaged.
+    """
     try:
         return _described(weights)
     except InputError:
@@ -197,7 +200,7 @@ def _has_plan(run: Folder) -> bool:
 
 
 def _delivered(run: Folder, bundle: Path) -> bool:
-    """Return whether a bundle still lies in the run that delivered it, which has more details."""
+    """Return whether a bundle's weights are identical to a run's model, and the run's plan is readable."""
     weights = bundle / _WEIGHTS
     if not (_has_plan(run) and run.model.is_file() and weights.is_file()):
         return False

@@ -34,7 +34,7 @@ from fedward_protocol.tensors import Layout
 
 _Choices = TypeVar("_Choices")
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
-"""These may change between the attempts of a run."""
+"""The fields of a job's spec that are not part of its plan, and so may change between the attempts of a run."""
 _DEFAULT_MEMORY_MIB = 8192
 _NO_PROFILES = Obstacle(
     Capability.COARSE_PROFILE, "a site's policy allows no profiles", "remove the setting", is_certain=False
@@ -46,7 +46,10 @@ _NO_PROBE_WEIGHTS = replace(_NO_MOBILENET_WEIGHTS, capability=Capability.PROBE)
 
 
 def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
-    """Return the spec of a run without a source: automatic, unless `out` has a run that was begun without that."""
+    """Return the spec of a run that has no job file, program or bundle.
+
+    The spec has `model.auto`, unless `out` holds a run that was begun without automatic configuration.
+    """
     if targets:
         return {"model": {"auto": {}}, "data": {"dataset": "data", "targets": list(targets)}}
     if out is not None and Folder(out).plan.exists() and read_configuration(out) is None:
@@ -173,7 +176,7 @@ def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) 
     """Return whether the effort `full` gives a plan. A small card must not fail a command that works without one.
 
     Raises:
-        UnresolvableError: the effort `quick` gives none either.
+        UnresolvableError: The effort `quick` gives no plan either.
     """
     try:
         complete(has_gpu=True)
@@ -185,7 +188,7 @@ def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) 
 
 
 def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str], None]) -> JobFile:
-    """Replace a target whose cells list several findings by these, as the sites have read it."""
+    """Replace each target whose cells list several findings with one binary target for each finding."""
     spec = _fields(job.job)
     given = {class_name(target["name"]): target for target in spec.get("data", {}).get("targets", ())}
     lists = {key for key in given if not all(site.target(key) for site in found.statistics.values())}
@@ -198,7 +201,7 @@ def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str]
 
 
 def _slice_network_in(weights: Path | None) -> str | None:
-    """Return the slice network whose weights a file has, as Fedward delivers them."""
+    """Return the name of the slice network that a Fedward weights file belongs to, or None for any other file."""
     try:
         tensors = Layout.read(weights).offsets if weights else {}
     except RefusedError:  # of another format, which the trainer reads
@@ -221,10 +224,10 @@ def _has_network(job: FederatedJob, name: str) -> bool:
 def _missing_weights(
     given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None], *, may_download: bool = True
 ) -> RefusedError | None:
-    """Fetch the pretrained weights that the rules chose, and return why they are not available.
+    """Fetch the automatically chosen network's pretrained weights, and return the error if they are unavailable.
 
     Raises:
-        InputError: the network cannot do without them.
+        InputError: The weights are unavailable, and the network cannot be trained without them.
     """
     network = explicit.spec.model.network
     if given.spec.model.network or not (network and network.pretrained):
@@ -243,7 +246,9 @@ def _missing_weights(
 
 
 def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
-    """Complete an automatic job that was begun in `out`, perhaps with fewer rounds; None for any other job.
+    """Complete an automatic job with the choices that are stored in the run `out`.
+
+    That run may have had fewer rounds. Return None if the job is not automatic, or if `out` holds no run of it.
 
     Raises:
         InputError: the stored choices are damaged.

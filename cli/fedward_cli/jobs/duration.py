@@ -27,9 +27,8 @@ def _notice(plan: Plan, cases: Sequence[int], cards: int) -> str | None:
     """Return how long a plan of the effort `full` takes, and how to get a result sooner; None if it is short.
 
     Args:
-        plan: the job.
-        cases: the number of cases at each site that trains.
-        cards: the number of GPUs, which the sites share.
+        cases: The number of cases at each site that trains.
+        cards: The number of GPUs, which the sites share.
     """
     steps = plan.rounds.count * sum(_steps_in_a_round(plan, count) for count in cases)
     seconds = steps * ASSUMED_STEP_S / min(cards, len(cases))

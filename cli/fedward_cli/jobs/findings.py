@@ -15,7 +15,7 @@ from fedward_protocol.plan import Training
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A warning with what only the terminal shows: the names of its cases, and a `hint` that may name columns."""
+    """A data warning with details that only the terminal shows: case names, and a `hint` that may name columns."""
 
     warning: DataWarning
     cases: tuple[str, ...] = ()
@@ -29,7 +29,10 @@ class Finding:
 
 
 def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
-    """Yield one line for each kind of warning at all sites. A remedy waits for the summary, unless it has a hint."""
+    """Yield one message for each kind of warning, merged across sites.
+
+    Only a finding with a hint includes its remedy. The run's summary shows the other remedies.
+    """
     groups: dict[tuple[str, str, str], list[Finding]] = {}
     for each in findings:
         groups.setdefault((each.warning.code, each.warning.statement or each.warning.message, each.hint), []).append(
@@ -43,17 +46,20 @@ def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
 
 @dataclass(slots=True)
 class SiteData:
-    """The result of a survey; `statistics` lacks the sites without usable data, and only `usable` has test cases."""
+    """The statistics and findings from reading the data of a local run's sites.
+
+    `statistics` leaves out the sites without usable data. Only `usable` counts the test cases.
+    """
 
     statistics: dict[str, Statistics] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
     usable: dict[str, tuple[int, int]] = field(default_factory=dict)
-    """The numbers of cases and of patients."""
+    """The numbers of usable cases and of patients, by site."""
     inventory: list[str] = field(default_factory=list)
     """A line for each site on how its files were understood."""
 
     def targets(self) -> list[str]:
-        """Return those of all sites. A column that lists findings has become a target for each."""
+        """Return the names of all sites' classification targets. Each finding in a column of lists is one target."""
         names = {class_name(each.name): each.name for site in self.statistics.values() for each in site.targets}
         return list(names.values())
 

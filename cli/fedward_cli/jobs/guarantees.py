@@ -1,4 +1,4 @@
-"""What `fedward plan` and `fedward run` show of privacy: the sentences of the hospitals' reviews."""
+"""The privacy guarantees and warnings of `fedward plan` and `fedward run`, worded as in `fedward review`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ def guarantees(job: JobFile, plan: Plan) -> list[dict[str, Any]]:
 
 
 def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[str]:
-    """Return where a job protects less than it seems to. One that asks for no protection gets only its task's."""
+    """Return warnings about the ways in which a job protects patients less than it seems to.
+
+    A job without any protection, or with foreign code, gets only the cautions of its task.
+    """
     private = plan.training.differential_privacy
     # With a target, the number of patients changes no warning, and the search for the noise takes seconds.
     counted = None if private and private.target_epsilon else found

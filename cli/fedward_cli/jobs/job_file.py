@@ -45,7 +45,7 @@ from fedward_protocol.tasks import task_of_job
 FEDERATION = "fedward.localhost"
 """Trust domain of local runs; names below .localhost never leave the machine."""
 _NO_SOURCE = Path("the job")
-"""What messages call a job without a file. Its folder is the working directory."""
+"""The placeholder path that messages show for a job without a file. Its parent is the working directory."""
 _KINDS: dict[str, type[Resource]] = {
     kind.__name__: kind for kind in (FederatedJob, FederatedSite, SitePolicy, ConfigMap)
 }
@@ -57,18 +57,19 @@ class JobFile:
     """A valid job, with everything else in its file.
 
     Attributes:
-        path: relative paths in the file start at its folder.
-        policies: by name of the site, with the terms of the job's dataset; empty in a file for a hub.
-        code: the files of the model's ConfigMap; None if the job names none, or the file does not contain it.
-        documents: the file as plain data, after overrides.
-        configuration: how `model.auto` was replaced, if it was.
-        site_data: the survey that this took; None if the data were not read yet.
-        earlier: what is known about the weights of `model.initial`.
-        inherited: the fields that the job has taken from that model.
-        as_in_0_3: the job with only the classes of that model, as in the runs that version 0.3 began.
-        is_full_by_default: this command has just chosen the effort `full`, because the machine has a GPU.
-        ancestors: the jobs that are known to have trained `model.initial`.
-        has_earlier_cohorts: whether their patients are recorded on this machine, so that each keeps their split.
+        path: The job's source. Relative paths in the job start at the folder that contains it.
+        policies: Each site's SitePolicy, with the terms for the job's data set; empty in a file for a hub.
+        code: The files of the model's ConfigMap; None if the job names none, or the file does not contain it.
+        documents: The file as plain data, after overrides.
+        configuration: How `model.auto` was replaced, if it was.
+        site_data: The statistics and findings of the sites' data; None if the data were not read yet.
+        earlier: What is known about the weights of `model.initial`.
+        inherited: The fields that the job has taken from `model.initial`.
+        as_in_0_3: The job with only the classes of `model.initial` inherited, for resuming a run of version 0.3.
+        is_full_by_default: This command has just chosen the effort `full`, because the machine has a GPU.
+        ancestors: The jobs that are known to have trained `model.initial`.
+        has_earlier_cohorts: Whether the ancestors' patients are recorded on this machine, so that they keep their
+            split.
     """
 
     path: Path
@@ -101,7 +102,7 @@ class JobFile:
 
     @property
     def script(self) -> Script | None:
-        """The training program, with those of its files that are here."""
+        """The job's training program, or None. It has no files if the job's ConfigMap is not in the job file."""
         source = self.job.spec.model.script
         if source is None:
             return None
@@ -123,7 +124,7 @@ class JobFile:
             raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
 
     def plan_to_resume(self, begun: Plan) -> Plan:
-        """Resolve the plan as it would continue a stored one: with its uid, and with the defaults of its release."""
+        """Resolve the job's plan with the uid of the stored plan `begun`, and the defaults of that plan's release."""
         plan = with_defaults_of(begun, self.plan(begun.job.uid), self.job.spec)
         if self.as_in_0_3 is not None and plan != begun:
             with suppress(InputError):  # it is incomplete without what it inherits
@@ -133,13 +134,16 @@ class JobFile:
         return plan
 
     def with_spec(self, spec: Mapping[str, Any]) -> JobFile:
-        """Return this with another spec, which is given as camelCase JSON."""
+        """Return a copy of this job file with another spec, which is given as camelCase JSON."""
         job = self.job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
         documents = tuple(each | {"spec": spec} if each["kind"] == "FederatedJob" else each for each in self.documents)
         return replace(self, job=job, documents=documents)
 
     def cautions(self, plan: Plan | None = None) -> list[str]:
-        """Return the warnings about the settings of a plan, by default the job's own; none if only a hub has it."""
+        """Return the warnings about the settings of a plan, by default the job's own.
+
+        There are none if only a hub can resolve the plan.
+        """
         if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
             return []
         given = self.configuration.given if self.configuration else given_fields(self.job.spec)
@@ -179,7 +183,7 @@ class JobFile:
         return folders
 
     def check_local(self) -> JobFile:
-        """Check what a run on this machine needs beyond a valid plan, except that the folders exist; return self.
+        """Check that the job can run on this machine, and return self. The data folders need not exist.
 
         Raises:
             InputError: with everything that is missing.
@@ -206,7 +210,7 @@ class JobFile:
 
 
 def _for_a_hub(document: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Let a job wait for a failed hospital, unless it sets otherwise: a new job would need new approvals."""
+    """Set `waitForRepair` in a FederatedJob that leaves it out, because a replacement job would need new approvals."""
     if document["kind"] != "FederatedJob" or "waitForRepair" in document["spec"]:
         return document
     return {**document, "spec": {**document["spec"], "waitForRepair": True}}
@@ -225,16 +229,16 @@ def load_job(
     """Read a job's file, or build the job of a training program, a bundle or data alone.
 
     Args:
-        source: a YAML file, a `.py` file, or the folder of a bundle; None for data alone.
-        overrides: changes of the job's spec, in order. Text is read like `--set rounds.count=5`.
-        folders: the data of each site, in place of the sites in the file.
-        arguments: arguments of the training program.
-        spec: of a job without a source, as for `new_job`.
-        include: patterns of further files of a training program.
-        root: the top folder of a training program's project.
+        source: A YAML file, a `.py` file, or the folder of a bundle; None for data alone.
+        overrides: Changes of the job's spec, in order. Text is read like `--set rounds.count=5`.
+        folders: The data of each site, in place of the sites in the file.
+        arguments: Arguments of the training program.
+        spec: The spec to use if `source` is None, as in `new_job`.
+        include: Patterns of further files of a training program.
+        root: The top folder of a training program's project.
 
     Raises:
-        InputError: with everything that is wrong.
+        InputError: With everything that is wrong.
     """
     path = source or _NO_SOURCE
     documents = _documents(source, folders, arguments, spec, include, root)
@@ -271,7 +275,7 @@ def load_job(
 
 
 def _renamed(loaded: JobFile, name: str) -> JobFile:
-    """Name a job without a source after its task, which it may have named or inherited."""
+    """Return a copy of a job file whose FederatedJob has another name."""
     job = loaded.job.model_copy(update={"metadata": loaded.job.metadata.model_copy(update={"name": name})})
     documents = tuple(
         each | {"metadata": {"name": name}} if each["kind"] == "FederatedJob" else each for each in loaded.documents
@@ -280,7 +284,9 @@ def _renamed(loaded: JobFile, name: str) -> JobFile:
 
 
 def _inheriting(loaded: JobFile) -> JobFile:
-    """Add what a job takes from `model.initial`, if its run, bundle or receipt lies beside the file.
+    """Add the ancestors and settings that a job inherits from `model.initial`.
+
+    They are read from the run, bundle or receipt beside the weights file.
 
     An automatic job gets only the targets, by which its data are read. The rest depends on these data.
     """
@@ -343,7 +349,7 @@ def _documents(
 
 
 def _check_network_arguments(file: Path, job: FederatedJob) -> None:
-    """Refuse `no` and `off`, which no schema catches here: as text they would count as true."""
+    """Refuse YAML 1.1 booleans such as `no` and `off` in `model.network.args`, where any text would count as true."""
     network = job.spec.model.network
     for name, value in network.args.items() if network else ():
         if isinstance(value, str) and value.lower() in yaml_text.OLD_BOOLEANS:
@@ -395,7 +401,7 @@ def _validate(file: Path, documents: Sequence[dict[str, Any]], applied: Sequence
 
 
 def _explain(error: Any, kind: type[BaseModel]) -> str:
-    """Return field, message and value; for an unknown field the closest known one."""
+    """Format a pydantic error with its field and value, and suggest the closest name for an unknown field."""
     field, value = show_path(error["loc"]), error["input"]
     if error["type"] == "extra_forbidden":
         *parents, name = (each for each in error["loc"] if isinstance(each, str))
@@ -421,7 +427,7 @@ def _field_paths(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> I
 
 
 def _suggestion(name: str, known: Iterable[str]) -> str:
-    """Return the known name, or path with a last name, that is closest to a name."""
+    """Return ", did you mean X?" for the closest known name or dotted path, or an empty string if none is close."""
     by_lower = {each.rpartition(".")[2].lower(): each for each in known}
     close = get_close_matches(name.replace("_", "").lower(), by_lower, n=1)
     return f", did you mean {by_lower[close[0]]}?" if close else ""

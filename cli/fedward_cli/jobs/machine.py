@@ -19,7 +19,7 @@ from fedward_protocol.plan import Plan
 
 VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES"
 _DRIVERS = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
-"""NVIDIA, WSL and AMD. Without any of them, the seconds that torch takes to load are saved."""
+"""The device files of the NVIDIA, WSL and AMD drivers. If none exists, the slow import of torch is skipped."""
 _EXAMINE = """
 import json
 from fedward_imaging.gpu_check import examine, usable_memory
@@ -29,13 +29,13 @@ _CUDA_12 = (
     "pip install --force-reinstall 'torch>=2.10,<2.14' torchvision --index-url https://download.pytorch.org/whl/cu126"
 )
 _CONTEXT_NBYTES = 2**29
-"""The allowance for what CUDA itself takes of a card in each process."""
+"""The GPU memory that is reserved for the CUDA context of each process."""
 _SHARE_UNIT_NBYTES = 2**28
 """A site's share of a card is a multiple of this, so that small changes of the free memory rarely change a plan."""
 _LEAST_SHARE_NBYTES = 2**29
-"""With less, even the effort `quick` gets smaller batches than it has on a CPU."""
+"""The least GPU memory for a site. With less, even the effort `quick` gets smaller batches than on a CPU."""
 _MODELS_A_ROUND = 4
-"""The most that the aggregator needs free to accept an update: the update, the next model and two moments."""
+"""The most disk space that accepting an update takes, in model sizes: the update, the next model and two moments."""
 _RECORDS_NBYTES = 2**20
 
 
@@ -56,7 +56,10 @@ def cores() -> int:
 
 @functools.cache
 def _examine() -> dict[str, Any]:
-    """Return the GPU check's report and the cards' free bytes. Another process runs it, so this one holds none."""
+    """Return the GPU check's report and each GPU's free bytes.
+
+    The check runs in a subprocess, so that this process allocates no GPU memory.
+    """
     has_driver = any(Path(driver).exists() for driver in _DRIVERS)
     if not has_driver or os.environ.get(VISIBLE_GPUS) in ("", "-1") or find_spec("torch") is None:
         return {"problem": None, "sizes": []}
@@ -69,7 +72,7 @@ def _examine() -> dict[str, Any]:
 
 
 def gpu_warning(*, has_script: bool = False) -> str | None:
-    """Return why torch cannot train on this machine's card, and the remedy; None if it can, or there is none."""
+    """Return a warning with cause and remedy if this machine has a GPU that PyTorch cannot use, or else None."""
     report = _examine()
     # WSL and AMD's integrated graphics have a driver's file also without a card to train on.
     if not report["problem"] or not (report["sizes"] or shutil.which("nvidia-smi")):
@@ -99,7 +102,10 @@ def memory_share(cards: Sequence[Gpu], nsites: int) -> int:
 
 
 def with_room(cards: Sequence[Gpu], nsites: int) -> list[Gpu]:
-    """Leave out the fullest cards until each site has a share. The result is empty if the sites do not fit."""
+    """Return the GPUs to use, leaving out the fullest until each site has enough memory.
+
+    The result is empty if the sites do not fit.
+    """
     left = list(cards)
     while left and memory_share(left, nsites) < _LEAST_SHARE_NBYTES:
         left.remove(min(left, key=lambda card: card.nbytes))

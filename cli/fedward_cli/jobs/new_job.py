@@ -45,7 +45,7 @@ def site_folder(name: str, path: str | os.PathLike[str], origin: str) -> Path:
     """Check a site's name and folder, and return the folder's absolute path.
 
     Raises:
-        InputError: one of them is wrong; the message starts with `origin`.
+        InputError: The name or the folder is invalid. The message starts with `origin`.
     """
     if not re.fullmatch("[a-z0-9]([-a-z0-9]*[a-z0-9])?", name):
         raise InputError(f"{origin}: use lower-case letters, digits and hyphens in the name")
@@ -68,15 +68,15 @@ def new_job(
     """Return the FederatedJob, and the ConfigMap with its code if it has any.
 
     Args:
-        source: a `.py` file, or the folder of a MONAI bundle; None for a built-in task.
-        folders: the data of each site.
-        arguments: arguments of the training program.
-        spec: of a job without a source; by default, the first site's channels and labels and nothing else.
-        include: patterns of further files of a training program.
-        root: the top folder of a training program's project.
+        source: A `.py` file, or the folder of a MONAI bundle; None for a built-in task.
+        folders: The data of each site.
+        arguments: Arguments of the training program.
+        spec: The spec to use if `source` is None. The default sets only the first site's channels and labels.
+        include: Patterns of further files of a training program.
+        root: The top folder of a training program's project.
 
     Raises:
-        InputError: the source is missing, or is no training program or bundle.
+        InputError: The source is missing, or is no training program or bundle.
     """
     if source is None:
         if not folders:
@@ -138,7 +138,10 @@ def _as_name(text: str) -> str:
 def site_documents(
     folders: Mapping[str, Path], dataset: str, *, shares_noise: bool = False, subgroups: Sequence[str] = ()
 ) -> Iterator[dict[str, Any]]:
-    """Return a FederatedSite and a SitePolicy for each folder. It allows the job's shared noise and subgroups."""
+    """Yield a FederatedSite and a SitePolicy for each folder.
+
+    The policy allows the job's shared noise and subgroups.
+    """
     allowed: dict[str, Any] = {"sharedNoise": {}} if shares_noise else {}
     if subgroups:
         allowed["evaluation"] = {"subgroups": list(subgroups)}
@@ -161,7 +164,10 @@ def _job(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _data_of(folder: Path) -> dict[str, Any]:
-    """Return the channels of a data set, and a region for each label; without a dataset.json it is BraTS."""
+    """Return `modalities` and `regions` from a folder's dataset.json, with one region for each label.
+
+    Without that file the result is empty, so the BraTS defaults apply.
+    """
     from fedward_imaging.datasets.description import DESCRIPTION, read_description
 
     if not (folder / DESCRIPTION).exists():

@@ -20,9 +20,9 @@ class Override:
     """A value for one field.
 
     Attributes:
-        field: its path below `spec`, such as `rounds.count` or `privacy.filters[0].maxNorm`.
+        field: The field's path below `spec`, such as `rounds.count` or `privacy.filters[0].maxNorm`.
         value: JSON data, which may also contain tuples, paths and NumPy's numbers.
-        origin: what the user wrote, for errors.
+        origin: What the user wrote, for errors.
     """
 
     field: str
@@ -37,7 +37,9 @@ class Override:
 
 
 def apply_overrides(job: dict[str, Any], overrides: Iterable[Override | str], folder: Path) -> list[Override]:
-    """Change a job in place. Weights that this names are in the source's `folder`, or else in the working directory.
+    """Apply overrides to a FederatedJob document in place.
+
+    An overridden `model.initial.file` is looked up in `folder`, and then in the working directory.
 
     Returns:
         The overrides, with those in text parsed.
@@ -56,7 +58,7 @@ def apply_overrides(job: dict[str, Any], overrides: Iterable[Override | str], fo
 
 
 def origin_of(error: Mapping[str, Any], job: Mapping[str, Any], applied: Sequence[Override]) -> str | None:
-    """Return the origin of the last override that set what one of pydantic's errors is about; None if none did."""
+    """Return the `origin` of the last override that set the field of a validation error, or None if none did."""
     keys: list[str | int] = []
     value: Any = job
     for key in error["loc"]:

@@ -34,7 +34,7 @@ _DOWNLOADS = re.compile(
 
 
 def file_notes(job: JobFile) -> Iterator[str]:
-    """Yield the files that the program names but that do not travel, and a path of weights with two meanings."""
+    """Yield notes on files that the program names but the job lacks, and on an ambiguous `model.initial.file`."""
     if job.script and job.path.suffix == ".py":
         for path in files_left_behind(entry_beside(job.path, job.script), job.script):
             if job.script.entry == ENTRY and path in MARKERS:

@@ -49,7 +49,7 @@ def included_paths(program: Path, patterns: Sequence[str], data: Collection[Path
 
 
 def _matches(start: Path, pattern: str) -> Iterator[Path]:
-    """Find files as a shell does, without caches and without the results of runs, which contain copies of them."""
+    """Yield the files that match a shell pattern, except those in `__pycache__` and in the folders of runs."""
     for match in glob.glob(pattern, root_dir=start, recursive=True):  # noqa: PTH207 - pathlib matches hidden files
         path = Path(os.path.normpath(start / match))
         for file in _matches(path, "*") if path.is_dir() else [path]:
@@ -157,7 +157,7 @@ def _last_name(node: ast.AST) -> str:
 
 
 def files_left_behind(program: Path, script: Script) -> list[str]:
-    """Return the files in the program's folder that its code or arguments name, and that do not travel."""
+    """Return the files in the program's folder that its code or arguments name, but that the job does not include."""
     named = {argument.rpartition("=")[2] for argument in script.args}
     for node in syntax_nodes(script):
         named.add(_literal_path(node))

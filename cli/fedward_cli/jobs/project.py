@@ -35,7 +35,7 @@ MARKERS = (".project-root", ".here")
 def project_files(
     program: Path, root: Path, patterns: Sequence[str], data: Collection[Path]
 ) -> tuple[list[str], dict[str, str]]:
-    """Return the paths of a project's files, and their texts by key, which include `ENTRY`.
+    """Return the relative paths of a project's files, and their contents by ConfigMap key, including `ENTRY`.
 
     A package that the program lies in or imports travels whole, because a configuration may name any of its modules.
 

@@ -11,7 +11,10 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import JobFile
 
 _LARGEST_ANNOTATION = 200_000
-"""Client-side apply copies an object into an annotation of at most 256 KiB, and escapes more than Python does."""
+"""The JSON size above which a job needs server-side apply.
+
+Client-side apply copies an object into an annotation of at most 256 KiB, and escapes more than Python does.
+"""
 
 
 def save_job(job: JobFile, file: Path) -> str:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from fedward_imaging.datasets.cases import Notice
 
 _MAX_THREADS = 4
-"""The memory budget may allow fewer."""
+"""The most threads that read a site's scans. The memory budget may allow fewer."""
 
 
 def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:

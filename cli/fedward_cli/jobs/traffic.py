@@ -23,7 +23,10 @@ Shares = dict[str, float]
 
 @dataclass(frozen=True, slots=True)
 class FirstModel:
-    """A job's tensors, those without gradients, and those that are another name of an earlier one.
+    """The tensors of a job's initial model.
+
+    `frozen` names the tensors without gradients, `tied` names the aliases of other tensors, and `left_out` names the
+    tensors that were not taken from `model.initial`.
 
     `left_out` are those that were not taken from `model.initial`.
     """
@@ -35,7 +38,7 @@ class FirstModel:
 
     @classmethod
     def read(cls, model: Path, roles: Path) -> FirstModel:
-        """Read what the training program wrote."""
+        """Read the initial model's layout, and the JSON file of tensor roles that the training program wrote."""
         names = json.loads(roles.read_text()) if roles.exists() else {}
         frozen, tied = (frozenset(names.get(role, ())) for role in ("frozen", "tied"))
         return cls(Layout.read(model), frozen, tied, tuple(names.get("leftOut", ())))
@@ -90,7 +93,7 @@ def _chains(plan: Plan, required: Mapping[str, Sequence[Filter]]) -> list[tuple[
 
 
 def _update(plan: Plan, model: FirstModel, filters: Sequence[Filter]) -> Shares:
-    """Return what is left of an update after the filters."""
+    """Estimate the share of each tensor's values that is not zero in an update after the filters."""
     sizes = {spec.name: spec.size for spec in model.layout.specs}
     filtered = sizes.keys() - frozen_tensors(model.layout, plan.model)
     unshared = unshared_tensors(model.layout, plan.model)

@@ -17,7 +17,7 @@ from ruamel.yaml.error import MarkedYAMLError, YAMLError
 MAX_NBYTES = 4 * 2**20
 MAX_DEPTH = 32
 MAX_VALUES = 100_000
-"""All three limits also apply with every alias replaced by what it stands for."""
+"""The most values in a YAML text. Like the limits on size and depth, it applies with all aliases expanded."""
 
 OLD_BOOLEANS = frozenset({"y", "n", "yes", "no", "on", "off"})
 """Booleans in YAML 1.1, which kubectl reads, and text in YAML 1.2."""
@@ -84,7 +84,7 @@ class _Node:
 
 
 class _Limits:
-    """Checks the parser's events, before anything is built or expanded."""
+    """Checks the YAML parser's events for size, depth and duplicate keys, before any alias is expanded."""
 
     def __init__(self) -> None:
         self._open = [_Node()]

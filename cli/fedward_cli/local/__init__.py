@@ -1,1 +1,1 @@
-"""Local runs: the cluster's processes, certificates and wire on one machine."""
+"""Local runs, which use the same processes, certificates and protocol as a cluster on one machine."""

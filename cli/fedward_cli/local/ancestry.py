@@ -1,4 +1,4 @@
-"""Give the sites of a local run the cohorts of its ancestors, which a hospital's gateway would still have."""
+"""Copy the cohorts of the jobs that trained `model.initial` into a local run, as a hospital's gateway keeps them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from fedward_protocol.datasets.cohort import Cohort, CohortRecord, key_id
 from fedward_protocol.plan import Plan
 
 _OTHER_DATA = "another folder"
-"""As the name of a data set, it makes a gateway recognise patients by their scans, and not by their names."""
+"""A placeholder data set name, which makes a gateway match patients by their scans and not by their names."""
 
 
 def adopt_cohorts(folder: Folder, plan: Plan) -> None:
@@ -39,7 +39,10 @@ def adopt_cohorts(folder: Folder, plan: Plan) -> None:
 
 
 def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
-    """Keep only the record of use in the adopted cohorts. Call it when the run's gateways have stopped."""
+    """Remove the scan fingerprints from the cohorts that `adopt_cohorts` copied.
+
+    The record of which patients were used stays. Call this after the run's gateways have stopped.
+    """
     for site in plan.sites:
         store = CohortStore(folder.gateway(site))
         for ancestor in plan.ancestors:
@@ -48,7 +51,10 @@ def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
 
 
 def _cohorts_in(run: Folder, site: str, data: Path, dataset: str) -> Iterator[tuple[CohortRecord, Cohort]]:
-    """Yield the cohorts of a run's site with this data folder, or else with this name."""
+    """Yield the records and cohorts of one site of an earlier run, ready to be stored in a new run.
+
+    The site is found by its data folder `data`, or else by its name.
+    """
     folders = data_folders_of(run)
     if folders.get(site) != data:
         site = next((name for name, path in folders.items() if path == data), site)

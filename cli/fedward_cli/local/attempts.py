@@ -12,7 +12,7 @@ from fedward_protocol.files import write_file
 
 
 class _AttemptRecord(Record):
-    """`attempt.json`."""
+    """The content of `attempt.json`: the number of a run's last attempt, and its data folders."""
 
     attempt: AttemptNumber
     data: dict[str, str] | None = None
@@ -23,12 +23,11 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
     """Write the plan and the number of this attempt, before any process starts.
 
     Args:
-        folder: a new folder, or one with the same plan.
-        job: the job.
-        again: whether to count a new attempt.
+        folder: A new folder, or one with the same plan.
+        again: Whether to count a new attempt.
 
     Raises:
-        InputError: the folder contains a run of another plan, or is damaged.
+        InputError: The folder contains a run of another plan, or is damaged.
     """
     last = None
     if folder.plan.exists():

@@ -21,12 +21,12 @@ SCORED_AFTER_TRAINING = "ScoredAfterTraining"
 
 
 def key_file(folder: Folder) -> Path:
-    """Return the file of the key, which is beside the job tokens."""
+    """Return the path of the key with which a run's cohorts pseudonymise patients."""
     return folder.job_token("any").with_name(KEY_FILE)
 
 
 def ensure_key(folder: Folder) -> None:
-    """Create the key at a run's first start. Unlike its certificates, it is never replaced.
+    """Create the cohort key at a run's first start. Unlike the run's certificates, the key is never replaced.
 
     A run that starts from another run's model takes that run's key, so that their cohorts can be compared.
     """
@@ -52,7 +52,7 @@ def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
 
 
 def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
-    """Yield a warning for each split of a site in which patients have trained `model.initial` in a local run."""
+    """Yield a warning for each validation or test split with patients on whom a local run trained `model.initial`."""
     if not any(_cohort(folder, site).members for site in plan.sites):
         return  # the program divides its cases itself
     scans: set[str] = set()

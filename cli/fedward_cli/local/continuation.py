@@ -34,7 +34,7 @@ from fedward_protocol.kept_models import CASES
 from fedward_protocol.plan import Plan
 
 EARLIER = "earlier"
-"""Has the results from before each continuation, in `rounds-N`."""
+"""The folder that keeps a run's results from before each continuation, in subfolders `rounds-N`."""
 CONTINUED = "Continued"
 _CASE_TABLES = f"run/trainers/*/{CASES}"
 _OUTDATED = (
@@ -51,7 +51,7 @@ _OUTDATED = (
     "run/baselines",
     _CASE_TABLES,
 )
-"""Patterns of what belongs to the model that was delivered before."""
+"""Glob patterns of the previous model's files, which are deleted when a run is continued."""
 
 
 def longer_plan(folder: Folder, job: JobFile) -> Plan | None:
@@ -66,7 +66,7 @@ def longer_plan(folder: Folder, job: JobFile) -> Plan | None:
 
 
 def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> None:
-    """Turn the run in a locked folder into a stopped run of the job, if that only adds rounds.
+    """Prepare the run in a locked folder to resume, if the job differs from it only by more rounds.
 
     Each step can be repeated and the plan is written last, so the same command completes an interrupted call.
 
@@ -108,7 +108,7 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
 
 
 def _check_epsilon(folder: Folder, plan: Plan) -> None:
-    """Refuse where the noise may depend on the number of rounds: earlier rounds then had too little."""
+    """Raise an InputError if more rounds could exceed the ε for which the run's noise was calibrated."""
     from fedward_node.gateway.ledger import Ledger
 
     settings = plan.training.differential_privacy

@@ -18,7 +18,7 @@ from fedward_protocol.pki import Authority, Credentials, Identity, aggregator_na
 from fedward_protocol.plan import Plan
 
 LIFETIME = timedelta(days=366)
-"""Longer than any run: everything is issued again at the next start."""
+"""The validity of certificates and job tokens. It outlasts any run, and each start issues new ones."""
 
 
 def issue_certificates(folder: Folder, plan: Plan, now: datetime) -> Credentials:
@@ -37,11 +37,11 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
     """Write each site's signed job token, and the public key that gateways check it with.
 
     Args:
-        folder: the run's folder.
-        job: its policies contain required filters, privacy budgets and exported metrics.
-        attempt: the attempt that the tokens are valid for.
-        aggregator: its address, host:port.
-        now: the current time.
+        folder: The run's folder.
+        job: The job, whose sites' policies set the required filters, privacy budgets and exported metrics.
+        attempt: The attempt that the tokens are valid for.
+        aggregator: The aggregator's address, as host:port.
+        now: The current time.
     """
     key, plan = Ed25519PrivateKey.generate(), attempt.plan
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)

@@ -21,7 +21,7 @@ from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.files import write_file
 
 _NAMES_IN_LOGS = (r"\bcase (.+?) (?:cannot|has|needs|is) ", r"[\w.-]*\w", r"[\w-]+", r"[^\W_]+")
-"""Fedward's own way to name a case, and then the words of any other line, from the longest to the shortest."""
+"""Patterns that find possible case names in a log line: Fedward's "case NAME" first, then ever shorter words."""
 _PICTURE = b"data:image/"
 
 
@@ -36,7 +36,7 @@ class SiteFiles:
         self._cohort = CohortStore(folder.gateway(site)).cohort(self._plan.job.uid)
 
     def copies_of(self, pseudonyms: Collection[str]) -> list[Copy]:
-        """Return all copies of some patients."""
+        """Return all copies of these patients' data in the site's files."""
         selection = Selection(self._key, self._cohort, pseudonyms)
         copies = [*copies_at_rest(self._folder.trainer(self._site), selection), *self._beyond_the_trainer(selection)]
         examples = self._folder.out / EXAMPLES / f"{self._site}.npz"
@@ -45,7 +45,7 @@ class SiteFiles:
         return copies
 
     def copies_of_departed(self) -> list[Copy]:
-        """Return the copies of those who opted out during the run, which the trainer could not reach."""
+        """Return the copies outside the trainer's folder of the data of patients who opted out during the run."""
         if not (departed := self._cohort.departed()):
             return []
         selection = Selection(self._key, self._cohort, departed, suspects_strangers=False)
@@ -92,7 +92,10 @@ def erase_departed(folder: Folder) -> None:
 
 
 def _in_report(out: Path) -> Iterator[Copy]:
-    """A report shows slices of validation cases. It is written again, with the examples that its folder still has."""
+    """Yield the run's report as a copy if it contains pictures, which show validation cases.
+
+    Erasing that copy rewrites the report with the remaining examples.
+    """
     from fedward_cli.report import write_report
 
     report = out / REPORT

@@ -20,7 +20,7 @@ from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.plan import Plan
 
 Train = Callable[..., Awaitable[bool]]
-"""Runs the trainer with these arguments, in a process of this name; returns whether it succeeded."""
+"""A function that runs the trainer, given a process name, a thread count and arguments, and returns its success."""
 _MAX_EXAMPLE_SITES = 4
 
 
@@ -92,7 +92,10 @@ def write_label_pages(folder: Folder, plan: Plan) -> None:
 async def write_checkpoint(
     folder: Folder, supervisor: Supervisor, say: Callable[[str], None], forkserver: Path | None = None
 ) -> None:
-    """Write the `models/model.pt` that MONAI's tools read. Only the bundle's network has the integer buffers."""
+    """Write the `models/model.pt` that MONAI's tools read.
+
+    This runs the bundle's `load.py`, because the safetensors file lacks the network's integer buffers.
+    """
     if (folder.bundle / "models" / "model.pt").exists():
         return
     log = folder.log("checkpoint")

@@ -54,7 +54,10 @@ def wrong_labels_learnt(result: Result, folder: Folder) -> Iterator[Problem]:
 
 
 def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> Iterator[Problem]:
-    """The result is passed on, so it mentions single labels only where a site has no rule against small groups."""
+    """Yield a problem for each site at which the model firmly contradicts a single label.
+
+    The result is passed on, so sites whose `minCases` is above 1 are left out.
+    """
     for site in result.sites:
         has_no_common_fault = site.label_check is not None and site.label_check.reason == NO_FAULT
         may_leave = allowance_of(plan, site.name, job.policies[site.name].spec).min_cases <= 1

@@ -21,7 +21,7 @@ RUNS = Path("runs")
 
 @contextmanager
 def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> Iterator[Path]:
-    """Yield `out`, or else the folder in which this very job was begun, or else the next number."""
+    """Yield the folder for a run: `out`, or else the folder in which this job was begun, or else a new numbered one."""
     if out is not None:
         yield out
         return
@@ -65,7 +65,7 @@ def _claim(name: str, number: int) -> Path:
 
 
 def is_run_of(path: Path, job: JobFile) -> bool:
-    """Return whether a folder has a run of this job on the same data; a damaged one has not."""
+    """Return whether a folder holds an undamaged run of this job on the same data."""
     folder = Folder(path)
     try:
         before = folder.read_plan()

@@ -21,7 +21,7 @@ from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
 
 _MOST_BYTES = 2**31
-"""A larger data set gets no digest, because reading it again would delay the result."""
+"""The largest data set that gets a digest. Reading a larger one again would delay the result."""
 
 
 def record_data(result: Result, folder: Folder, data: Mapping[str, Path]) -> None:
@@ -81,7 +81,7 @@ def _digest(root: Path, files: Sequence[Path]) -> str:
 
 
 def _newer(root: Path, files: Sequence[Path], result: Result) -> str:
-    """Return what is newer than the run; empty if nothing is."""
+    """Describe the changes to a site's files since the run, or return an empty string if there are none."""
     # A researcher's program may write a cache into its data folder while it runs.
     since = result.started_at if result.is_built_in else result.finished_at or result.started_at
     if count := _count_newer(files, since.timestamp()):

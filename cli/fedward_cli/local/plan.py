@@ -132,7 +132,7 @@ def _missing_packages(job: JobFile) -> str | None:
 
 
 def notes(job: JobFile) -> list[str]:
-    """Return the fields that have no effect, and for a file without data what only the hub can check."""
+    """Return notes on a job's deprecated or ineffective fields, its missing files, and checks that need a hub."""
     spec = job.job.spec
     found = [line for document in job.documents for line in deprecated.warnings(document)]
     found += _scores_left_out(spec)

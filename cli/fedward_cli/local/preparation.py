@@ -16,12 +16,15 @@ from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 
 _LEAST_FRACTION = 0.01
-"""Of a scan that is not zero; statistics round a smaller share to 0."""
+"""The lowest assumed share of non-zero voxels in a scan. The statistics round a smaller share to 0."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Estimate:
-    """For a site: the bytes of memory with one large scan at a time, and the bytes on disk and seconds of all scans."""
+    """The estimated cost of preparing a site's scans.
+
+    `memory` is the bytes needed for one large scan at a time. `disk`, in bytes, and `cpu_s` are totals over all scans.
+    """
 
     memory: int
     disk: int
@@ -29,7 +32,10 @@ class _Estimate:
 
 
 def estimated_preparation(job: JobFile, plan: Plan) -> dict[str, dict[str, str]]:
-    """Return that section of `fedward plan`; it is empty without statistics, or for a task without an estimate."""
+    """Return the section `estimatedPreparation` of `fedward plan`: memory, disk and CPU time by site.
+
+    It is empty without statistics, or for a task without an estimate.
+    """
     return {
         site: {"leastMemory": _gib(each.memory), "disk": decimal(each.disk), "cpuTime": _duration(each.cpu_s)}
         for site, each in _estimates(job, plan).items()
@@ -62,7 +68,7 @@ def _estimates(job: JobFile, plan: Plan) -> dict[str, _Estimate]:
 
 
 def _scan(statistics: Statistics, spacing: tuple[float, ...], nonzero_fraction: float) -> ScanSize:
-    """Return a scan of the median extent, together with the zeros around it."""
+    """Estimate the size of a site's median scan at this spacing, including the zero background around it."""
     widening = nonzero_fraction ** (-1 / len(spacing))
     sides = zip(statistics.extent, spacing, strict=True)
     return ScanSize(tuple(max(1, round(widening * length / step)) for length, step in sides), spacing)

@@ -37,7 +37,7 @@ SHARED_FORKSERVERS = "FEDWARD_SHARED_FORKSERVERS"
 """Environment variable that names a folder of fork servers which outlive a run, as those of the tests do."""
 _BACKOFF = Backoff(first=0.2, cap=10.0)
 _OF_OPTIMISERS = "torch._dynamo"
-"""torch imports this with the first optimiser, which takes as long as importing torch itself."""
+"""The module that torch imports with the first optimiser, which takes as long as importing torch itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class Commands:
     programs from one server, and all other processes from a second one, which has imported no code of a job.
 
     Attributes:
-        programs_socket: of the server for training programs, if there is one.
+        programs_socket: The socket of the fork server for training programs, if there is one.
     """
 
     def __init__(self, folder: Folder, attempt: Attempt, addresses: Addresses, forkserver: Path | None = None) -> None:
@@ -92,7 +92,7 @@ class Commands:
         self._services_socket = _socket_for(SERVICES, forkserver and forkserver.with_name("services"))
 
     def forkservers(self) -> dict[Path, Command]:
-        """Return the fork servers that do not run yet, by their sockets."""
+        """Return the commands of the fork servers that do not run yet, by socket path."""
         servers = {}
         if self.programs_socket and (programs := self.forkserver()):
             servers[self.programs_socket] = programs
@@ -102,13 +102,13 @@ class Commands:
         return {address: command for address, command in servers.items() if not address.exists()}
 
     def forkserver(self) -> Command | None:
-        """Import torch and MONAI once for all training programs, if they use them; None if nothing is forked."""
+        """Return the command of the fork server that preloads the training programs' modules, or None without forks."""
         if self.programs_socket is None:
             return None
         return replace(self._training("programs"), argv=forkserver_argv(self.programs_socket, self._modules))
 
     def initialise(self) -> Command:
-        """Create the first model, without a GPU as at a hub."""
+        """Return the command that creates the initial model, without a GPU as at a hub."""
         folder = self._folder
         weights = ("--weights", str(folder.weights)) if self._attempt.plan.model.initial else ()
         arguments = ("--plan", str(folder.plan), "--out", str(folder.initial), *weights)
@@ -183,7 +183,7 @@ def forkserver_argv(address: Path, modules: Sequence[str]) -> tuple[str, ...]:
 
 
 def shared_socket(modules: Sequence[str]) -> Path | None:
-    """Return where a shared server of these modules listens, if there is one.
+    """Return the socket path for a shared fork server of these modules, or None if sharing is not configured.
 
     The name also depends on the interpreter and the variables that it reads at its start, which a fork cannot change.
     """
@@ -258,9 +258,9 @@ class Supervisor:
     """Keeps processes running, each in its own process group, and leaves none behind.
 
     Args:
-        max_restarts: how often each process may be started again.
-        on_crash: called with each unexpected end.
-        stop_grace_s: from SIGTERM to SIGKILL.
+        max_restarts: How often each process may be started again.
+        on_crash: Called with each unexpected end.
+        stop_grace_s: The seconds between SIGTERM and SIGKILL.
     """
 
     def __init__(self, max_restarts: int, on_crash: Callable[[Crash], None], stop_grace_s: float = 10.0) -> None:

@@ -39,7 +39,9 @@ class Request:
     root: Path | None = None
 
     def job(self, resumed: Path | None = None) -> JobFile:
-        """Load the job; one without a source is automatic, unless the run in `resumed` was begun without that.
+        """Load the requested job.
+
+        A job without a source gets `model.auto`, unless the run in `resumed` was begun without automatic configuration.
 
         Raises:
             InputError: with everything that is wrong.
@@ -84,7 +86,7 @@ class Request:
         return [{"name": name, "classes": list(classes)} if classes else {"name": name} for name, classes in targets]
 
     def _shorthands(self, external: Sequence[str]) -> list[Override]:
-        """Return the given flags that stand for a field."""
+        """Return the overrides for the given flags that set a field, such as `--rounds`."""
         flags = [
             Override("rounds.count", self.rounds, "--rounds"),
             Override("data.targets", self._targets() or None, "--target"),

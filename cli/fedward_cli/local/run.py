@@ -151,7 +151,10 @@ def _check_baselines(job: JobFile) -> None:
 
 
 def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> list[str]:
-    """Show and record the warnings about the data, and record their labels. Return why the model may learn little."""
+    """Show and record the warnings about the sites' data, and record the data's label values.
+
+    Return the warnings that noise or filters may leave the model little to learn.
+    """
     found = job.site_data or survey_sites(job, say)
     findings = found.unsolved(plan.training, plan.data.modalities)
     for line in in_brief(findings):
@@ -187,7 +190,7 @@ def _completed_before(folder: Folder) -> Result | None:
 
 @dataclass(slots=True)
 class _Run:
-    """One attempt."""
+    """One attempt of a local run, which starts the processes, watches them and writes the result."""
 
     folder: Folder
     job: JobFile
@@ -209,7 +212,7 @@ class _Run:
     """The socket of the process that has imported torch, once it is started. The extras use it too."""
 
     async def supervised(self, before: Result | None, *, baselines: bool, report: bool) -> Result:
-        """Run the federation unless it has completed before, then the extras; a signal stops either."""
+        """Train unless the run has completed before, then add baselines, examples and report. A signal stops this."""
         self.history = History(self.folder.out)
         with Supervisor(self.job.job.spec.backoff_limit, self._crashed) as self.supervisor:
             working = asyncio.ensure_future(self._work(before, baselines=baselines, report=report))
@@ -324,7 +327,7 @@ class _Run:
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
 
     async def _start_forkservers(self, commands: Commands, afterwards: AsyncExitStack) -> None:
-        """Wait until the servers listen. One that ends is not restarted: processes then start without it."""
+        """Start the fork servers, and wait until they listen. If one ends, processes start without it."""
         missing = commands.forkservers()
         servers = {socket: asyncio.ensure_future(self.supervisor.run(each)) for socket, each in missing.items()}
         afterwards.push_async_callback(_stop, *servers.values())
@@ -355,7 +358,7 @@ class _Run:
             await asyncio.sleep(_POLL_S)
 
     async def _watch_loaders(self) -> None:
-        """Report GPUs that mostly wait for data. The aggregator's status lacks that, because it stays at a site."""
+        """Warn of each site whose GPU mostly waits for data. Only a marker file of the trainer shows this."""
         while True:
             for site in self.attempt.plan.sites:
                 with contextlib.suppress(FileNotFoundError):

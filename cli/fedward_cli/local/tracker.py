@@ -14,7 +14,7 @@ from fedward_cli.tracking.track import NOT_INSTALLED, SETTINGS, is_installed
 from fedward_operator.api.job import Tracking
 
 _PATIENCE_S = 75.0
-"""How long a run that has ended waits; the process itself gives up before."""
+"""How long a finished run waits for the MLflow tracker process, whose own timeout is shorter."""
 
 
 def check_installed(tracking: Tracking | None) -> None:

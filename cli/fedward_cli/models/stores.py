@@ -32,7 +32,7 @@ class FolderStore:
 
 @dataclass(frozen=True, slots=True)
 class GatewayStore:
-    """The store of a running gateway. It has no port for this, because trainers can reach its ports."""
+    """A running gateway's model store, read through `kubectl exec` because trainers could reach a port."""
 
     pod: str
     namespace: str | None

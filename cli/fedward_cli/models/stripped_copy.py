@@ -52,7 +52,10 @@ def _strip_bundle(source: Path, target: Path) -> list[str]:
 
 
 def _strip_site_copy(source: Path, target: Path) -> list[str]:
-    """Copy only what prediction needs: the other files name cases, or show scans."""
+    """Copy a site's model with stripped weights, without the files that name cases or show scans.
+
+    Return the descriptions of what was removed from the weights.
+    """
     _, weights, _ = read_folder(source)
     receipt = Receipt.model_validate_json((source / RECEIPT).read_bytes())
     kept = {name: file for name, file in receipt.files.items() if name in (PLAN, LOCAL)}

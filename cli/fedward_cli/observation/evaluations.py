@@ -61,7 +61,7 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
 
 
 def departures(history: History) -> Iterator[str]:
-    """Yield what follows from scores that sites have withheld since a held-out patient left."""
+    """Yield a sentence for the validation and the test scores that sites withhold since a held-out patient left."""
     cause = "because scores with and without a patient who has left would reveal that patient's diagnosis"
     if sites := [site.name for site in history.status.sites if WITHHELD in site.metrics]:
         yield (
@@ -108,7 +108,10 @@ def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
 
 
 def _lacking(metrics: Mapping[str, Collection[str]], regions: Sequence[str], what: str) -> str:
-    """Name the sites that lack a metric of other sites. Regions alone are no cause: a site need not have each."""
+    """Return a phrase that names the sites which lack a metric that other sites report.
+
+    The phrase is empty if only metrics of single regions are missing, because a site need not have every region.
+    """
     everywhere = {metric for own in metrics.values() for metric in own}
     missing = {site: absent for site, own in metrics.items() if (absent := everywhere.difference(own))}
     names = sorted({metric for absent in missing.values() for metric in absent})

@@ -12,7 +12,7 @@ from fedward_protocol.privacy.loss import Loss, held_out_loss, loss_of_updates, 
 
 
 def of_patients(plan: Plan, training_patients: int, image: str | None = None) -> PrivacyLoss | None:
-    """Return a training patient's loss; None without noise, or if it is only the claim of the researcher's code."""
+    """Return a training patient's privacy loss; None without noise, or if only the researcher's code claims it."""
     return None if plan.model.runs_foreign_code(image) else _record(training_loss(plan, training_patients))
 
 
@@ -21,7 +21,7 @@ def of_scores(plan: Plan) -> PrivacyLoss | None:
 
 
 def of_updates(releases: Sequence[Release]) -> PrivacyLoss | None:
-    """Return the loss of a site's updates together; None unless its gateway gave a guarantee for each."""
+    """Return the total privacy loss of a site's updates; None unless its gateway gave a guarantee for each update."""
     return _record(loss_of_updates([(each.epsilon, each.delta) for each in releases]))
 
 

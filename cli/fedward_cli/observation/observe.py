@@ -56,12 +56,12 @@ async def observe(
     The aggregator repeats the history after a reconnect, so `take` must accept repeated observations.
 
     Args:
-        address: the aggregator, host:port.
-        credentials: the hub's.
-        plan: the plan of the job.
-        attempt: the attempt to observe.
-        take: receives the observations.
-        on_failure: called with the reason when a connection fails.
+        address: The aggregator, host:port.
+        credentials: The hub's TLS credentials.
+        plan: The plan of the job.
+        attempt: The attempt to observe.
+        take: Receives the observations.
+        on_failure: Called with the reason when a connection fails.
     """
     # The aggregator takes about a second to start, and local retries are cheap.
     backoff = {"grpc.initial_reconnect_backoff_ms": 100, "grpc.max_reconnect_backoff_ms": 500}
@@ -113,10 +113,10 @@ class History:
     """Writes each round and each site's part in it once, whatever the order and number of observations.
 
     Attributes:
-        records: all parts, as in `metrics.jsonl`.
-        closed: the closed rounds by number.
-        status: the latest status.
-        tests: the sites' tests, by site and the model's digest.
+        records: Each site's record of each round, as in `metrics.jsonl`.
+        closed: The closed rounds by number.
+        status: The latest status.
+        tests: The sites' tests, by site and the model's digest.
     """
 
     def __init__(self, out: Path) -> None:
@@ -136,7 +136,7 @@ class History:
         self._summaries: dict[int, dict[str, bytes]] = {}
 
     def summaries(self, model_round: int) -> dict[str, Summaries]:
-        """Return the sites' summaries of a model on their validation cases."""
+        """Return each site's summaries of its validation scores for the model of this round."""
         stored = sorted(self._summaries.get(model_round, {}).items())
         return {site: Summaries.read(pb.Summaries.FromString(content)) for site, content in stored}
 
@@ -181,7 +181,11 @@ class History:
         return record if is_new else None
 
     def _write_complete(self) -> None:
-        """Write the parts of closed rounds (a site's waiting time is known then), and evaluations."""
+        """Append the pending site records that are complete to `metrics.jsonl`.
+
+        A record with an update is complete once its round has closed, because only then is the site's waiting time
+        known.
+        """
         pending = sorted(self._pending.items())
         ready = [key for key, part in pending if part.round in self.closed or not _has_update(part)]
         models = {self._pending[key].evaluated_round for key in ready if key not in self._written}
@@ -206,7 +210,7 @@ def _has_update(part: pb.SiteRound) -> bool:
 
 
 def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobStatus) -> RoundRecord:
-    """Convert one site's part in a round; numbers that the site cannot mean are dropped."""
+    """Convert a site's report of a round into a record. Numbers that are out of range become 0 or None."""
     report, release = part.report, part.release
     has_waited = closed and _has_update(part) and part.received_at
     return RoundRecord(

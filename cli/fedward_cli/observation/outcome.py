@@ -293,18 +293,18 @@ def write_ended_job(
     """Fill the folder of a job that has ended in a cluster like that of a local run, and return its report.
 
     Args:
-        folder: contains the job's plan; its records are overwritten.
-        attempt: the last one.
-        started_at: None if unknown.
-        ending: its failure is used where the job's history names none.
-        observations: the job's history, the status first.
-        model: the delivered model, which is copied.
-        image: the job's own trainer image, if it names one.
+        folder: The run's folder, which contains the job's plan. Its records are overwritten.
+        attempt: The number of the job's last attempt.
+        started_at: When the job started; None if that is unknown.
+        ending: How the job ended. A failure in the job's history takes precedence over `ending.failure`.
+        observations: The job's history, the status first.
+        model: The delivered model, which is copied.
+        image: The job's own trainer image, if it names one.
 
     Raises:
-        InputError: the plan is damaged.
+        InputError: The plan is damaged.
         RefusedError: WRONG_DIGEST, the model is not the one that the aggregator announced.
-        OSError: a file cannot be read or written.
+        OSError: A file cannot be read or written.
     """
     from fedward_cli.report import write_report
     from fedward_cli.report.findings import write_result

@@ -20,11 +20,11 @@ class SiteProgress:
     """One site's part in a job.
 
     Attributes:
-        reason, message: why it is in this state.
-        value: the job's metric on this site's validation cases.
-        stage, fraction: what the trainer is doing; known for local runs only.
-        evaluated_round: the round of the model that `value` is of; None if it is unknown.
-        label_code, label_message: the verdict on its labels, once there is one.
+        reason, message: Why it is in this state.
+        value: The job's metric on this site's validation cases.
+        stage, fraction: What the trainer is doing; known for local runs only.
+        evaluated_round: The round of the model on which `value` was measured; None if it is unknown.
+        label_code, label_message: The verdict on its labels, once there is one.
     """
 
     name: str
@@ -45,12 +45,12 @@ class Progress:
     """A job at one moment.
 
     Attributes:
-        round: the open round, or the last one.
-        value: the job's metric of the last model that all sites evaluated, the mean over their cases.
-        outcome: how the job ended; None while it runs.
-        started: when this attempt started, in ISO 8601.
-        label: the name of `value` for people, if not `metric`; that of a mean of AUCs ends in `_mean_of_sites`.
-        evaluated_round: the round of the model that `value` is of; 0 is the initial one, and None unknown.
+        round: The open round, or the last one.
+        value: The job's metric of the last model that all sites evaluated, the mean over their cases.
+        outcome: How the job ended; None while it runs.
+        started: When this attempt started, in ISO 8601.
+        label: The display name of `value`, if it is not `metric`. A mean of AUCs ends in `_mean_of_sites`.
+        evaluated_round: The round of the model on which `value` was measured; 0 for the initial model, None if unknown.
     """
 
     name: str

@@ -43,9 +43,9 @@ class Inputs:
     """The scans to predict.
 
     Attributes:
-        warnings: about DICOM series that are left out or doubtful.
-        account: of the files that are no DICOM.
-        dicom_files: the number of the others; an archive counts as one.
+        warnings: The warnings about DICOM series that are left out or doubtful.
+        account: How each input file that is not DICOM was used.
+        dicom_files: The number of DICOM files. An archive counts as one.
     """
 
     cases: list[Case]
@@ -55,7 +55,7 @@ class Inputs:
 
     @property
     def files(self) -> str:
-        """What the files that are used were read as."""
+        """A line that counts the used input files by their kind."""
         read = [str(group) for group in self.account.files if group.role is not Role.UNUSED]
         if self.dicom_files:
             read.append(f"{self.dicom_files} DICOM file{'' if self.dicom_files == 1 else 's'}")
@@ -63,12 +63,12 @@ class Inputs:
 
     @property
     def omissions(self) -> list[str]:
-        """The warnings, with one for images that cannot be read and so have no result."""
+        """The warnings about images in unsupported formats, followed by the warnings about DICOM series."""
         unread = [group for group in self.account.groups(Role.UNUSED) if group.why == Unused.FORMAT]
         return [f"no result for {group}; convert such files, as to PNG or NIfTI" for group in unread] + self.warnings
 
     def show(self, console: Console, channels: Sequence[str]) -> None:
-        """Print what a user may not expect: files without a result, and an order of channels that no name gives."""
+        """Print the input files that get no result, and the order of channels if the file names do not show it."""
         is_named = (name.lower() in each.path.name.lower() for case in self.cases for name, each in case.images.items())
         if len(views_of(channels)) > 1 and not all(is_named):
             typer.echo(printable(f"channels: {', '.join(channels)}"))

@@ -78,7 +78,7 @@ def predict(model: TrainedModel, options: Options) -> bool:
 
 
 def _check_options(options: Options) -> Path:
-    """Return the table's path."""
+    """Check that the options suit a classifier and that `--out` is usable, and return the path of `predictions.csv`."""
     given = {"--label": options.labels, "--labels-from": options.labels_from, "--rtstruct": options.rtstruct}
     if unusable := [flag for flag, value in given.items() if value]:
         raise InputError(f"{unusable[0]}: applies to segmentation, and this model classifies; leave it out")
@@ -91,7 +91,7 @@ def _check_options(options: Options) -> Path:
 
 
 def _named_after_files(cases: Sequence[Case]) -> list[Case]:
-    """Name a scan of one file as that file, also with a channel's number, so that it is found in a table of labels."""
+    """Name each single-file case after its file, including any channel number, so that it matches a table of labels."""
     named = []
     for case in cases:
         files = set(case.files)
@@ -151,4 +151,4 @@ def _encoded(row: Sequence[object]) -> bytes:
 
 
 classify_all = predict
-"""Its released name."""
+"""The name of `predict` in earlier releases."""

@@ -30,7 +30,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 @dataclass(frozen=True, slots=True)
 class DicomCase(Case):
-    """The series of a scan, or a `fault`. `images` only holds a file by which a user recognises it."""
+    """A case made of DICOM series, or one with a `fault`. `images` holds only a path to show to the user."""
 
     scan: Scan = field(default_factory=dict)
     rules: Mapping[str, SeriesRule] = field(default_factory=dict)
@@ -51,7 +51,7 @@ class DicomInputs:
 
 
 def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> DicomInputs:
-    """Sort the inputs, and choose the series that fit a model.
+    """Separate DICOM from the other inputs, and choose the series that fit the model's channels.
 
     Raises:
         InputError: the rules are invalid or needed, or no series fits.
@@ -121,7 +121,7 @@ def _read_headers(path: Path) -> tuple[list[Header], list[tuple[str, str]]]:
 
 
 def _has_image_files(path: Path, plan: Plan) -> bool:
-    """Return whether an input has scans in other formats; the previews and icons of an export are none for 3D."""
+    """Return whether an input has scans that are not DICOM. For a 3D model, pictures such as previews do not count."""
     try:
         cases = find_scans([path], wanted_channels(plan.data))
     except RefusedError:
@@ -133,7 +133,7 @@ def _has_image_files(path: Path, plan: Plan) -> bool:
 
 
 def _named_after(series: Series) -> Path:
-    """Return a series' only file, or its folder with the series' number."""
+    """Return the path after which a series' result is named: its only file, or its folder plus the series number."""
     path = Path(os.path.commonpath([Path(str(header.source)).absolute() for header in series.headers])).resolve()
     name = re.sub(r"(?i)\.(dcm|ima|zip)$", "", path.name)
     if len(series.headers) > 1 and series.info.series_number.isdecimal():

@@ -100,5 +100,5 @@ def _save(path: Path, values: NDArray[Any], grid: Grid) -> None:
 
 
 def _as_on_slices(layout: Layout, labels: NDArray[Any]) -> NDArray[Any]:
-    """Keep only what the source slices can hold, so that label map, volumes and DICOM-SEG agree."""
+    """Resample labels to the source slices and back, so that label map, volumes and DICOM-SEG agree."""
     return layout.to_grid(layout.to_slices(labels))

@@ -24,13 +24,13 @@ _REMEDY = "for your data set's values, add --labels-from DATASET or --label REGI
 
 @dataclass(frozen=True, slots=True)
 class Labels:
-    """The regions to write.
+    """The label values of the regions in a predicted label map.
 
     Attributes:
-        data: the model's regions; a data set can supply details that an earlier bundle lacks.
-        values: in painting order.
-        source: where they come from.
-        warnings: what had to be assumed.
+        data: The model's regions; a data set can supply details that an earlier bundle lacks.
+        values: Each region's label value, in painting order: a later region covers an earlier one.
+        source: The origin of the values, for messages.
+        warnings: What had to be assumed.
     """
 
     data: Data
@@ -40,7 +40,7 @@ class Labels:
 
 
 def choose_labels(model: TrainedModel, given: Sequence[str], dataset: Path | None) -> Labels:
-    """Take the values from the options, else from the model or its run, else from a convention with a warning.
+    """Choose the label values from the options, else from the model or its run, else from a convention.
 
     Raises:
         InputError: the options or the run's files do not fit the model.

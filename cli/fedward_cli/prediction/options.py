@@ -9,7 +9,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What to predict, and where to write it. The last three apply to segmentation only."""
+    """What to predict, and where to write it. `labels`, `labels_from` and `rtstruct` apply to segmentation only."""
 
     inputs: Sequence[Path]
     out: Path

@@ -22,7 +22,7 @@ _ENDINGS = (".nii.gz", ".png", _SEG, _RTSTRUCT)
 
 
 class Output:
-    """The results for some scans; nothing is written before `begin`.
+    """Writes the label maps and `volumes.csv` into the `--out` folder. Nothing is written before `begin`.
 
     Attributes:
         noted: the names of the results that have a note.
@@ -53,7 +53,7 @@ class Output:
                 raise InputError(f"{scan}: is an input and lies among the results; choose an --out outside the inputs")
 
     def begin(self) -> None:
-        """Start the table. Earlier results go first, so that none stays in place of a scan that fails now."""
+        """Delete earlier results, so that none remains for a scan that now fails, and start `volumes.csv`."""
         self.folder.mkdir(parents=True, exist_ok=True)
         for path in self._earlier:
             path.unlink()
@@ -68,7 +68,7 @@ class Output:
         return self.folder / f"{case.name}{_RTSTRUCT}" if self._has_rtstruct else None
 
     def add(self, case: Case, prediction: Prediction) -> None:
-        """Write a scan's label map and its rows."""
+        """Write a scan's label map, and append a row for each region to `volumes.csv`."""
         ending = prediction.grid.ending
         with TemporaryDirectory(prefix=".", dir=self.folder) as scratch:  # an interruption leaves no half file
             draft = Path(scratch, f"labels{ending}")

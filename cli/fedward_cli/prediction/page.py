@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Prediction, RegionSize
 
 MOST_RESULTS = 48
-"""So many results get a picture, and so many failures their cause. This bounds the size of the page."""
+"""The most pictures, and the most failures, that the page shows. This bounds its size."""
 _THICK_SLICES = 2
 """Above this ratio of spacings, a volume is shown in the plane in which it was acquired."""
 
@@ -70,9 +70,9 @@ class OutlinesPage:
         """Write the page.
 
         Args:
-            facts: how model and inputs were read, by topic.
-            warnings: those that concern no single result.
-            gaps: the checks that the model could not make.
+            facts: How model and inputs were read, by topic.
+            warnings: The warnings that concern no single result.
+            gaps: The checks that the model could not make.
         """
         write_private_page(
             path,

@@ -1,1 +1,1 @@
-"""The one account of what a job lets leave a site, for review, plan, model card and audit export."""
+"""Compute and describe a job's privacy guarantees, for the review, the plan, the model card and the audit export."""

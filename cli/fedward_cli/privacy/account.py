@@ -1,4 +1,4 @@
-"""What bounds the information that a job takes from one site. Every number comes from the rule that enforces it."""
+"""Compute the limits on what a job reveals about one site's patients, from the rules that enforce them."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from fedward_protocol.privacy.utility import training_patients
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A job at one site. A loss of None means that there is no such noise.
+    """The privacy protection of a job at one site. A privacy loss is None if the job lacks that kind of noise.
 
     Attributes:
-        allowance: what the gateway enforces.
-        privacy: of the policy, for the job's data set.
-        share: what the site's operator sends of the data set; None if the policy is not known.
-        is_foreign: the researcher's code runs, so `training` and `held_out` are only its claims.
-        whole_site: through the updates, by the gateway's noise.
-        training: of a training patient, by the trainer's noise.
-        held_out: of a validation or test patient.
-        has_open_network: a network policy allows pods with patient data more than the gateway.
+        allowance: What the gateway enforces.
+        privacy: The privacy section of the site's policy for the job's data set.
+        share: What the site's operator sends of the data set; None if the policy is not known.
+        is_foreign: The researcher's code runs, so `training` and `held_out` are only its claims.
+        whole_site: The privacy loss of the site's whole data set through its updates, given the gateway's noise.
+        training: The privacy loss of a training patient, given the trainer's noise.
+        held_out: The privacy loss of a validation or test patient, given the noise on the scores.
+        has_open_network: Whether a network policy lets pods with patient data reach more than the gateway.
     """
 
     plan: Plan
@@ -59,17 +59,20 @@ class Account:
 
     @property
     def sends_training_error(self) -> bool:
-        """Whether the mean loss leaves, which the built-in tasks leave out of a private job."""
+        """Whether the mean training loss leaves the site. The built-in tasks withhold it in a private job."""
         return self.sends_updates and (self.is_foreign or self.training is None)
 
     @property
     def sends_exact_vote(self) -> bool:
-        """Whether the updates have a vote of validation patients, which only the gateway's noise would cover."""
+        """Whether updates carry the validation patients' vote on post-processing, without enough gateway noise."""
         return self.sends_updates and bool(self.plan.training.largest_component) and not self.protects_site
 
     @property
     def scores_exact_layers(self) -> bool:
-        """Whether the scored model has local layers. These pass no filter, so only noise in training covers them."""
+        """Whether scores leave of a model whose local layers had too little noise in training.
+
+        No filter covers those.
+        """
         return self.sends_updates and self.sends_scores and bool(self.plan.model.local) and not self.protects_training
 
     @property
@@ -85,7 +88,7 @@ class Account:
         return self.held_out is not None and self.held_out.is_meaningful and not self.is_foreign
 
     def epsilon_with_repeats(self, loss: Loss) -> float:
-        """Return the ε to which repeated rounds can raise one of these losses. It is infinite if it is not known."""
+        """Return the ε that a privacy loss can reach if the hub repeats rounds; infinite if no bound is known."""
         budget = self.privacy.budget if loss is self.whole_site else self.privacy.patient_budget
         if budget and loss is self.whole_site and budget.delta > loss.delta:
             budget = None  # the gateway enforces it at its own δ, at which the same noise gives a smaller ε
@@ -101,15 +104,13 @@ def account_of(
     patients: int | None = None,
     has_open_network: bool = False,
 ) -> Account:
-    """Return the account of a job.
+    """Compute the privacy protection of a job at one site.
 
     Args:
-        plan: the job.
-        site: one of its sites.
-        policy: with the terms of the job's data set; without one, only the job's own protection counts.
-        image: the researcher's, if the job names one.
-        patients: of the whole data set, if they were counted.
-        has_open_network: the site reports a network policy that opens its pods.
+        policy: The site's policy for the job's data set. Without one, only the job's own protection counts.
+        image: The researcher's trainer image, if the job names one.
+        patients: The number of patients in the site's whole data set, if they were counted.
+        has_open_network: The site reports a network policy that opens its pods.
     """
     allowance = allowance_of(plan, site, policy)
     dataset = policy.dataset(plan.data.dataset) if policy else None

@@ -1,4 +1,4 @@
-"""The sentences of an `Account`: what is guaranteed, with which ε, and what is not."""
+"""Describe an `Account` in sentences: what is guaranteed, with which ε, and what is not."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def _unbounded(account: Account) -> Iterator[str]:
 
 
 def privacy_loss(account: Account) -> list[str]:
-    """Return the ε of each group of patients, or that it has none."""
+    """Return a phrase for each group of patients that states its ε, or that its privacy loss is not bounded."""
     if account.may_bypass_gateway:
         return ["not bounded, because no filter or budget covers what is sent past your gateway"]
     parts = []
@@ -137,7 +137,7 @@ def risks(account: Account) -> Iterator[str]:
 
 
 def large_epsilons(account: Account) -> Iterator[str]:
-    """Yield a warning if a loss that counts as a protection is printed with a further ε that does not."""
+    """Yield a warning if a meaningful ε becomes too large for a changed diagnosis, repeated rounds or collusion."""
     losses = [account.whole_site, account.training, account.held_out if account.sends_scores else None]
     meaningful = [loss for loss in losses if loss and loss.is_meaningful]
     further = [("for a changed diagnosis", loss.of_change) for loss in meaningful]
@@ -152,7 +152,7 @@ def large_epsilons(account: Account) -> Iterator[str]:
 
 
 def task_cautions(account: Account) -> list[str]:
-    """Return what the updates of this task reveal beyond those of any other."""
+    """Return the built-in task's own warnings about what its updates reveal, unless noise protects the updates."""
     commands = commands_of(account.plan)
     is_exposed = account.sends_updates and not (account.protects_training or account.protects_site)
     return commands.cautions(account.plan) if commands and is_exposed else []

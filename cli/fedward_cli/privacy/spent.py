@@ -15,7 +15,7 @@ Filters = Mapping[str, Sequence[str]]
 
 _NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
 _SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
-"""`Network.patient_privacy`, which is all that the results of earlier releases have."""
+"""Matches ε and δ in the text `Network.patient_privacy`, their only record in the results of earlier releases."""
 _MECHANISMS = {
     "svt": "the sparse vector technique (svt)",
     "percentile": "partial sharing (percentile)",
@@ -28,7 +28,7 @@ _COST = "{} can cause a poor score; a run without it shows the cost."
 
 
 def protections(result: Result, filters: Filters) -> Iterator[Finding]:
-    """Yield a finding for each mechanism that the run has used. Of several sites it states the largest ε."""
+    """Yield a finding for each privacy mechanism that the run used, with the largest ε of any site."""
     network = result.network or Network()
     senders = [site for site in result.sites if site.nbytes_up]
     if loss := _largest(patient_loss(site, network) for site in senders):
@@ -60,7 +60,7 @@ def costly_mechanisms(result: Result, filters: Filters) -> list[str]:
 
 
 def patient_loss(site: SiteResult, network: Network) -> Loss | None:
-    """Return the loss of a site's training patient; None without noise, or if foreign code only claims it."""
+    """Return the privacy loss of a site's training patient; None without noise, or if foreign code only claims it."""
     if network.runs_foreign_code:
         return None
     if site.patient_loss:
@@ -70,14 +70,14 @@ def patient_loss(site: SiteResult, network: Network) -> Loss | None:
 
 
 def update_loss(site: SiteResult) -> Loss | None:
-    """Return the loss of a site's whole data set through the noise of its filters."""
+    """Return the privacy loss of a site's whole data set, given the noise of its gateway's filters."""
     if site.update_loss:
         return _loss(site.update_loss)
     return Loss(site.spent_epsilon, site.delta) if site.spent_epsilon else None
 
 
 def score_loss(result: Result) -> Loss | None:
-    """Return the loss of a held-out patient; None without noise, or if foreign code only claims it."""
+    """Return the privacy loss of a held-out patient; None without noise, or if foreign code only claims it."""
     network = result.network or Network()
     is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
     return _loss(network.score_loss) if network.score_loss and not is_foreign else None

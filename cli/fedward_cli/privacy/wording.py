@@ -1,4 +1,4 @@
-"""How an ε and a sum of sites are written, on every page that has them."""
+"""The phrases for privacy losses and secure aggregation that all pages share."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ WHOLE_SITE = "the whole data set"
 
 
 def shown(loss: Loss) -> str:
-    """Return ε, never without its δ."""
+    """Format a privacy loss as its ε and δ, such as "ε = 3, δ = 1e-05"."""
     if loss.epsilon is None:
         return f"an unknown ε, δ = {loss.delta:g}"
     return f"ε {'≈' if loss.is_estimate else '='} {loss.epsilon:.3g}, δ = {loss.delta:g}"
 
 
 def change_of(loss: Loss) -> str:
-    """Return the ε between two versions of a patient."""
+    """Format the ε that applies if a patient's data change, such as "6 for a changed diagnosis"."""
     return f"{'more' if loss.of_change is None else f'{loss.of_change:.3g}'} for a changed diagnosis"
 
 
 def flaw_of(loss: Loss) -> str | None:
-    """Return why a loss is no guarantee; None if it is one."""
+    """Return why a privacy loss gives no meaningful guarantee, or None if it does."""
     if loss.is_meaningful:
         return None
     if loss.epsilon is None:
@@ -40,5 +40,5 @@ def collusion(sites: int) -> str:
 
 
 def summed_sites(quorum: int, sites: int) -> str:
-    """Return the fewest sites whose masked updates the hub can add up and read."""
+    """Return a phrase for the fewest sites whose masked updates the hub can sum and read, such as "all 4 sites"."""
     return f"all {sites} sites" if quorum >= sites else f"as few as {quorum} of the {sites} sites"

@@ -18,14 +18,14 @@ class BaselineRun(Record):
 
 
 class Baselines(Record):
-    """`baselines.json`: models trained on one site alone, by its name, and on the data of all sites."""
+    """`baselines.json`: the models that each site trained alone, by site, and the model trained on pooled data."""
 
     local: dict[str, BaselineRun] = {}
     central: BaselineRun | None = None
 
     @property
     def are_selected(self) -> bool:
-        """Whether each model was selected as the federation's was."""
+        """Whether every baseline's round was selected by the same rule as the federated model's round."""
         return all(run.round is not None for run in (*self.local.values(), self.central) if run)
 
 

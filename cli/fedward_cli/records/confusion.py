@@ -12,26 +12,29 @@ from fedward_protocol.scores.estimates.intervals import Estimate, wilson_count, 
 SENSITIVITY, SPECIFICITY = "sensitivity", "specificity"
 PREDICTIVE_VALUES = ("ppv", "npv")
 POOLED = "pooled_"
-"""The prefix of a figure whose name the training program uses too, perhaps with another threshold."""
+"""The prefix that marks a pooled metric if the training program reports its own metric of the same name."""
 
 Key = tuple[Split, str, str]
-"""Split, site and label."""
+"""The key of a confusion matrix: split, site and label."""
 
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """One cell of the matrix, and the least and the most that it can be."""
+    """One cell of a confusion matrix, with the lower and upper bounds of its count."""
 
     cases: int
     least: int
     most: int
     design_effect: float | None
-    """None if the patients are too few for an interval."""
+    """The ratio of the cases to their effective sample size; None if the patients are too few for an interval."""
 
 
 @dataclass(frozen=True, slots=True)
 class Confusion:
-    """The cases of one class against the rest; with noise, the patients. A site may lack either side."""
+    """The confusion matrix of one class against the rest.
+
+    It counts cases, or patients if the scores have noise. A site may lack the sensitivity or the specificity.
+    """
 
     sensitivity: Score | None = None
     specificity: Score | None = None
@@ -53,7 +56,7 @@ class Confusion:
         return (*_right_and_wrong(self.sensitivity), *_right_and_wrong(self.specificity))
 
     def figures(self) -> Iterator[Score]:
-        """Yield accuracy and predictive values over the cases, those that have any. Noisy counts give none."""
+        """Yield accuracy, PPV and NPV, each only if its denominator is not zero. Noisy counts yield nothing."""
         first = self.sides[0]
         if first.has_noise:
             return

@@ -1,4 +1,4 @@
-"""A classifier's figures that follow from its other scores. So run folders of earlier releases get them too."""
+"""Derive further scores of a classifier from its stored scores, also for the runs of earlier releases."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _WHOLE = 1e-3
 
 
 def with_derived(scores: Sequence[Score], classification: Classification | None) -> tuple[Score, ...]:
-    """Add predictive values and the AUC within sites. One target with two classes gets its accuracy from its matrix."""
+    """Return the scores with predictive values and the AUC within sites added.
+
+    With a single binary target, the accuracy is recomputed from the confusion matrix.
+    """
     is_binary = classification is not None and [len(each.classes) for each in classification.targets] == [2]
     matrices = confusions(scores)
     if is_binary and matrices:
@@ -35,7 +38,10 @@ def with_derived(scores: Sequence[Score], classification: Classification | None)
 
 
 def mean_of_classes(scores: Sequence[Score]) -> Score:
-    """Average values and limits. Such an interval holds however the classes are correlated, which is unknown."""
+    """Return the macro average of the classes' scores.
+
+    The interval's limits are averaged too, which is valid however the classes are correlated.
+    """
     fields: dict[str, Any] = {"label": "", "statistic": "mean of classes", "patients": None}
     fields["cases"] = max(score.cases or 0 for score in scores) if scores[0].metric == AUC else None
     if scores[0].has_noise and scores[0].metric == AUC:
@@ -48,7 +54,7 @@ def mean_of_classes(scores: Sequence[Score]) -> Score:
 
 
 def _within_sites(scores: Sequence[Score], matrices: Mapping[Key, Confusion]) -> Iterator[Score]:
-    """Yield the share of ordered pairs among those of the same site, for each class that has cases at several sites."""
+    """Yield the AUC that compares only cases of the same site, for each class that has cases at several sites."""
     aucs = {
         (each.split, each.site, each.label): each for each in scores if (each.metric, each.statistic) == (AUC, "pooled")
     }
@@ -84,7 +90,7 @@ def _weighted_mean(aucs: Sequence[tuple[Score, int]]) -> Score:
 
 
 def of_earlier_release(result: Result) -> tuple[Score, ...]:
-    """Return the stored scores of version 0.2 or 0.3 by one decision rule, with the figures that follow from them.
+    """Return the scores of a version 0.2 or 0.3 run that fit the delivered decision rule, plus the derived scores.
 
     Those versions counted accuracy, and the classes of a larger target beside other targets, by another rule than the
     delivered one. They estimated sensitivity and specificity from the cells, which they did not store.
@@ -109,7 +115,10 @@ def of_earlier_release(result: Result) -> tuple[Score, ...]:
 
 
 def _merged_classes(result: Result) -> set[tuple[str, str]]:
-    """Return split and label of the classes that may have merged cells. Without any, a ROC curve counts whole cases."""
+    """Return (split, label) for each class whose score histograms may have had merged cells.
+
+    Without merged cells, every point of a ROC curve corresponds to a whole number of cases.
+    """
     curves = {(curve.split, curve.label): curve.points for curve in result.roc}
     merged: set[tuple[str, str]] = set()
     for (split, site, label), matrix in confusions(result.scores).items():

@@ -40,7 +40,7 @@ Value = Annotated[float, Field(ge=-LARGEST, le=LARGEST)]
 Amount = Annotated[float, Field(ge=0, le=LARGEST)]
 Duration = Annotated[float, Field(ge=0, le=LONGEST_S)]
 UnixTime = Annotated[float, Field(ge=0, le=LONGEST_S)]
-"""Seconds by the aggregator's clock."""
+"""A Unix time in seconds, by the aggregator's clock."""
 Moment = Annotated[AwareDatetime, Field(ge=_EARLIEST, le=_LATEST)]
 
 

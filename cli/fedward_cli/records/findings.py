@@ -24,13 +24,13 @@ class Finding(Record):
     code: str
     severity: Severity = "warning"
     sites: tuple[str, ...] = ()
-    """Empty if the finding concerns the whole run."""
+    """The sites that the finding concerns; empty if it concerns the whole run."""
     message: str
     remedy: str = ""
 
     @property
     def where(self) -> str:
-        """The first sites, and the number of the others."""
+        """The finding's sites as text. A long list is cut short, with the number of the remaining sites."""
         return listed(self.sites, 6)
 
     def __str__(self) -> str:

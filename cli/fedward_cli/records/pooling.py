@@ -34,7 +34,10 @@ from fedward_protocol.scores.summaries import Summaries
 
 @dataclass(frozen=True, slots=True)
 class SiteEvaluation:
-    """What a site released about one split. A program that states no number of cases sends its means as of one."""
+    """The metrics and summaries that a site released for one split.
+
+    `states_cases` is whether the site reported its number of cases. If it did not, a count of 1 may be a placeholder.
+    """
 
     metrics: Metrics
     summaries: Summaries = field(default_factory=Summaries)
@@ -46,7 +49,10 @@ class SiteEvaluation:
 
 
 class Pool:
-    """The evaluations of one split, by site. `regions` and `classification` are those of a built-in task."""
+    """Pools the sites' evaluations of one split into scores and curves.
+
+    `regions` and `classification` describe the built-in task, if the job has one.
+    """
 
     def __init__(
         self,
@@ -87,7 +93,7 @@ class Pool:
         ]
 
     def _is_comparable(self, name: str, sites: Sequence[SiteEvaluation]) -> bool:
-        """Means over different regions differ even where the model is equally good."""
+        """Return whether a metric can be compared between sites. A mean over different sets of regions cannot."""
         _, label = split_name(name, self._regions)
         scored = {frozenset(each for each in self._regions if site.has_mean(f"dice_{each}")) for site in sites}
         return bool(label) or len(scored - {frozenset()}) <= 1

@@ -24,7 +24,7 @@ class DataWarning(Record):
 
 
 class Warnings(Record):
-    """`warnings.json`."""
+    """`warnings.json`: the warnings of the data check that runs before training."""
 
     warnings: tuple[DataWarning, ...] = ()
 

@@ -53,7 +53,7 @@ class PrivacyLoss(Record):
     epsilon: Amount | None = None
     delta: Amount = 0.0
     epsilon_of_change: Amount | None = None
-    """For a changed diagnosis."""
+    """The ε that applies if a patient's diagnosis changes."""
 
 
 class SiteResult(Record):
@@ -62,18 +62,18 @@ class SiteResult(Record):
     name: str
     state: str = ""
     is_external: bool = False
-    """Whether it only tested the delivered model."""
+    """Whether the site only tested the delivered model."""
     training_cases: Count = 0
     validation_cases: Count = 0
     skipped_cases: Count = 0
     set_aside_cases: Count = 0
     label_check: LabelVerdict | None = None
     traits: tuple[str, ...] = ()
-    """The codes of `Trait` that its data set has. Sites before version 0.6 report none."""
+    """The `Trait` codes of the site's data set. Sites before version 0.6 report none."""
     validation_fold: Count | None = None
-    """The fold of a cross-validation that its data set has chosen. Only a local run records it."""
+    """The cross-validation fold that the site's data set selects. Only a local run records it."""
     rounds: Number = 0
-    """Rounds in which its update was counted."""
+    """The number of rounds in which the site's update was aggregated."""
     metrics: Metrics = {}
     nbytes_up: Count = 0
     nbytes_down: Count = 0
@@ -82,9 +82,9 @@ class SiteResult(Record):
     delta: Amount = 0.0
     meaningful: bool = False
     patient_loss: PrivacyLoss | None = None
-    """Of a training patient, through the planned updates."""
+    """The privacy loss of a training patient through the planned updates."""
     update_loss: PrivacyLoss | None = None
-    """Of the whole data set, through the updates that the hub received with the gateway's noise."""
+    """The privacy loss of the whole data set through the updates that the hub received with the gateway's noise."""
 
 
 class ModelRecord(Record):
@@ -96,7 +96,10 @@ class ModelRecord(Record):
     nbytes: Count = 0
     parameters: Count = 0
     announced_digest: str = Field("", exclude_if=lambda value: not value)
-    """SHA-256 in the job's status and the audit logs, if it differs: there, a linear head has its solver's memory."""
+    """The SHA-256 in the job's status and the audit logs, if it differs from `digest`.
+
+    It differs for a linear head, which is delivered without its solver's state.
+    """
 
 
 class Network(Record):
@@ -110,15 +113,15 @@ class Network(Record):
     """Whether the hub could read only the sum of the updates."""
     filters: tuple[str, ...] = ()
     patient_privacy: str = ""
-    """Differential privacy of each patient that the built-in program was asked for."""
+    """The built-in task's settings for patient-level differential privacy as text; empty if it has none."""
     score_loss: PrivacyLoss | None = None
-    """Of a validation or test patient; None if the scores have no noise. With foreign code, it is only a claim."""
+    """The privacy loss of a held-out patient; None if the scores have no noise. Foreign code can only claim it."""
     runs_foreign_code: bool = False
     """Whether the job has a script, a bundle or an image of its own. Results of version 0.4 do not record it."""
     quorum: Count = 0
     """The fewest sites in a round's sum; 0 if it is not known."""
     colluding_sites: Count = 0
-    """That shared noise allows for; 0 if each site adds all of its noise."""
+    """The number of sites that may collude with the hub under shared noise; 0 if each site adds all of its noise."""
     has_initial_weights: bool = False
     ancestors: tuple[Ancestor, ...] = Field((), exclude_if=lambda value: not value)
     """The jobs that are known to have trained the initial weights, the newest first."""
@@ -129,7 +132,10 @@ class Network(Record):
 
 
 class TaskRecord(Record):
-    """What `result.json` records of a built-in task. Scores and reports ask it what the model has, not what it is."""
+    """The base class of a built-in task's section in `result.json`.
+
+    Scores and reports use its properties instead of checking the task's type.
+    """
 
     def summary(self) -> str:
         """Return the first sentence of the model card."""
@@ -142,7 +148,7 @@ class TaskRecord(Record):
 
     @property
     def has_2d_regions(self) -> bool:
-        """Whether those are regions of 2D images."""
+        """Whether the model segments 2D images."""
         return False
 
     @property
@@ -152,7 +158,7 @@ class TaskRecord(Record):
 
     @property
     def quoted_metric(self) -> str | None:
-        """The metric to quote, whichever selected the model; None for the one that did."""
+        """The metric that reports lead with; None to lead with the metric that selected the model."""
         return None
 
 
@@ -194,7 +200,7 @@ class Classification(TaskRecord):
     targets: tuple[ClassifiedTarget, ...]
     dimensions: Literal[2, 3] = 2
     labels: dict[str, str] = {}
-    """By the `label` of a score, the class as the job spells it."""
+    """The class names as the job spells them, by the `label` of their scores."""
 
     def summary(self) -> str:
         return f"A classifier of {'2D images' if self.dimensions == 2 else 'volumes'}."
@@ -212,7 +218,10 @@ class Classification(TaskRecord):
         return {key: target.threshold for key, target in self._scored() if target.threshold is not None}
 
     def classes_beside_other_targets(self) -> list[str]:
-        """Return the keys of the classes that sites of version 0.3 count above 0.5, not as the most probable."""
+        """Return the keys of the classes of multi-class targets, if the classifier has several targets.
+
+        Sites of version 0.3 count such a class as predicted above 0.5, and not when it is the most probable.
+        """
         return [key for key, target in self._scored() if len(target.classes) > 2 and len(self.targets) > 1]
 
     def _scored(self) -> list[tuple[str, ClassifiedTarget]]:
@@ -221,7 +230,7 @@ class Classification(TaskRecord):
 
 
 class Result(Record):
-    """`result.json`."""
+    """`result.json`: a run's state, delivered model, scores and findings."""
 
     schema_version: int = 1
     state: Literal["Running", "Completed", "Failed", "Stopped"]
@@ -231,7 +240,7 @@ class Result(Record):
     network: Network | None = None
     segmentation: Segmentation | None = None
     classification: Classification | None = None
-    """Each built-in task has a field with its name; that of the run's task is set."""
+    """The classifier's targets and thresholds; None for other tasks. Each built-in task has a field of its name."""
     seed: Count = 0
     attempt: AttemptNumber = 1
     fetched: bool = False
@@ -278,7 +287,7 @@ class Result(Record):
 
     @property
     def task_record(self) -> TaskRecord | None:
-        """The record of that task."""
+        """The built-in task's section of this result; None for a bundle or a script."""
         return getattr(self, self.task.name) if self.task else None
 
     @property
@@ -293,7 +302,7 @@ class Result(Record):
 
     @property
     def main_metric(self) -> str:
-        """The metric to quote: a classifier's AUC, whichever metric selected it, or else that metric."""
+        """The metric that reports lead with: a classifier's AUC, or else the metric that selected the model."""
         return (self.task_record and self.task_record.quoted_metric) or self.metric
 
     @property

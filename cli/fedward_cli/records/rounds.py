@@ -58,7 +58,7 @@ class RoundRecord(Record):
     """The metrics of the model of `evaluated_round` on the site's validation cases."""
     evaluated_round: Number = 0
     pooled_auc: Amount | None = None
-    """That model's AUC over the sites that had reported by then; the model's last line covers all."""
+    """The evaluated model's AUC over the sites that had reported so far. Its last record covers all of them."""
     train_loss: Value | None = None
     steps: Count = 0
     nbytes_up: Count = 0

@@ -15,7 +15,7 @@ Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain"
 CALIBRATION_INTERCEPT, CALIBRATION_SLOPE = "calibration_intercept", "calibration_slope"
 
 UNBOUNDED = 1.0
-"""The `error_bound` of a share of which only its range is certain."""
+"""The `error_bound` of a proportion whose error is unknown."""
 
 
 class Score(Record):
@@ -29,9 +29,9 @@ class Score(Record):
     """The site's name; empty for all sites of the split together."""
     metric: str
     label: str = ""
-    """A region or class; empty for all."""
+    """The region or class that was scored; empty for a score over all of them."""
     statistic: Statistic = "mean"
-    """A gain is the delivered model's score minus that of the model which a site trained alone."""
+    """How the value was computed. A "gain" is the delivered model's score minus that of a model trained alone."""
     value: Value
     low: Value | None = None
     high: Value | None = None
@@ -42,7 +42,7 @@ class Score(Record):
     has_noise: bool = False
     """The sites added noise, also to `patients`. The interval includes it."""
     error_bound: Amount | None = None
-    """How far at most a share is from the exact count, if the sites have not counted at its threshold."""
+    """The largest possible error of a proportion that was estimated because sites did not count at its threshold."""
     mean_without: tuple[str, ...] = ()
     """The sites that a mean of all sites lacks, because they evaluated the split and did not release this score."""
 
@@ -69,7 +69,7 @@ class RocCurve(Record):
     points: tuple[tuple[Amount, Amount, Amount], ...]
     """Threshold, sensitivity and specificity."""
     error_bound: Amount | None = None
-    """How far merged cells can have moved a point; None if that is unknown."""
+    """The largest error of a point that merged histogram cells can cause; None if that is unknown."""
 
 
 class CalibrationCurve(Record):
@@ -80,7 +80,7 @@ class CalibrationCurve(Record):
     points: tuple[tuple[Amount, Amount, Count], ...]
     """Mean probability, share of positive cases, and number of cases."""
     details: tuple[tuple[Amount, Amount, Amount, Amount], ...] = ()
-    """Of each point: the limits of the share's interval, where the next group begins, and the share's error bound."""
+    """For each point: the two limits of the positive share's interval, the next group's start, and the error bound."""
 
 
 class Heterogeneity(Record):

@@ -22,7 +22,7 @@ _TESTS: tuple[Split, ...] = ("test", "external")
 
 _BySite = Mapping[str, SubgroupSums]
 _Figures = Iterator[dict[str, Any]]
-"""Each has the fields of a `SubgroupScore` that depend on the sums."""
+"""An iterator of dictionaries, each with the fields of a `SubgroupScore` that are computed from the sites' sums."""
 
 
 def subgroup_scores(

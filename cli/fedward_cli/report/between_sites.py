@@ -12,9 +12,9 @@ from fedward_cli.report.wording import number, plural
 from fedward_protocol.plan.evaluation import AUC
 
 _NOTABLE_DIFFERENCE = 0.05
-"""Between the pooled AUC and that within sites."""
+"""The margin by which the pooled AUC must exceed the AUC within sites to cause a warning."""
 _TELLING_HOSPITAL = 0.6
-"""The AUC of the hospital alone from which recognising it pays."""
+"""The AUC that a case's hospital alone must reach as a predictor before a model is suspected of recognising it."""
 
 
 def differences(split: SplitScores, result: Result) -> Iterator[str]:
@@ -53,7 +53,10 @@ def differences(split: SplitScores, result: Result) -> Iterator[str]:
 
 
 def recognises_hospitals(split: SplitScores) -> Finding | None:
-    """Return a warning for the class whose pooled AUC most exceeds that within sites, if its share differs by site."""
+    """Return a warning if the pooled AUC may come from recognising hospitals that differ in prevalence.
+
+    The warning names the class whose pooled AUC most exceeds its AUC within sites.
+    """
     warnings = []
     for label in split.labels or [""]:
         pooled, within = split.get("", AUC, label), split.get("", WITHIN_SITES, label)

@@ -14,7 +14,7 @@ from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores.estimates.intervals import Estimate
 
 _MAX_COLOURED_SITES = 8
-"""More sites are drawn as faint lines around the mean."""
+"""The most curves that get colours of their own. If there are more, they are drawn as faint lines."""
 _MAX_CURVES_WITH_INTERVALS = 3
 _PLOT_WIDTH, _PLOT_HEIGHT = 640, 300
 
@@ -28,7 +28,7 @@ class Line:
     last: float
     colour: int
     intervals: str = ""
-    """The path of the bars at its points."""
+    """The SVG path of the error bars at the curve's points."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ def _name_of_overall(metric: str, records: Sequence[RoundRecord]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Forest:
-    """Intervals beside the rows of a table, in per cent of an axis from `low` to `high`."""
+    """A forest plot beside the rows of a table. Positions are in per cent of an axis from `low` to `high`."""
 
     low: str
     high: str
@@ -96,7 +96,7 @@ class Forest:
 
 
 def forest(scores: Sequence[Score | None], reference: float | None = None) -> Forest | None:
-    """Place scores and a reference line on one axis; None if there is nothing to tell apart."""
+    """Lay out a forest plot of scores with a reference line; None if there are no values, or all are equal."""
     numbers = [number for score in scores if score for number in (score.value, score.low, score.high)]
     known = [number for number in (*numbers, reference) if number is not None]
     if not known or math.isclose(min(known), max(known), abs_tol=1e-9):
@@ -117,13 +117,16 @@ def forest(scores: Sequence[Score | None], reference: float | None = None) -> Fo
 
 
 def forest_of_sites(split: SplitScores) -> Forest | None:
-    """Place each site's main score around that of all sites."""
+    """Lay out a forest plot of each site's main score, with the score of all sites as the reference line."""
     overall = split.get("", *split.main)
     return forest([split.get(site, *split.main) for site in split.sites], overall.value if overall else None)
 
 
 def roc_lines(result: Result, split: SplitScores) -> list[Line]:
-    """Draw each class's curve in a square of 100, with its AUC. Of many, only the best and the worst have a colour."""
+    """Return each class's ROC curve in a 100 × 100 square, with its AUC.
+
+    If there are many classes, only the best and the worst curve have a colour.
+    """
     curves = [curve for curve in result.roc if curve.split == split.split]
     areas = {curve.label: score.value for curve in curves if (score := split.get("", AUC, curve.label))}
     ranked = sorted(areas, key=areas.__getitem__)
@@ -137,7 +140,10 @@ def roc_lines(result: Result, split: SplitScores) -> list[Line]:
 
 
 def calibration_lines(result: Result, split: SplitScores) -> list[Line]:
-    """Draw each class's calibration in a square of 100, in the colour of its ROC curve; a few also with intervals."""
+    """Return each class's calibration curve in a 100 × 100 square, in the colour of its ROC curve.
+
+    Error bars are drawn only if there are few classes.
+    """
     colours = {line.name: line.colour for line in roc_lines(result, split)}
     curves = [curve for curve in result.calibration if curve.split == split.split]
     lines = []

@@ -30,10 +30,10 @@ def compare_runs(folders: Sequence[Path | str]) -> Table:
 
 
 class Comparison:
-    """Several runs' folders.
+    """A comparison of the scores, costs and settings of the runs in several folders.
 
     Raises:
-        InputError: one has no result, is damaged, or is given twice.
+        InputError: A folder has no result, is damaged, or is given twice.
     """
 
     def __init__(self, folders: Sequence[Path | str]) -> None:
@@ -60,12 +60,12 @@ class Comparison:
         return Table(["split", "metric", *self.names], [[*key, *row] for key, row in rows.items()])
 
     def facts(self) -> Table:
-        """Return state and cost of the runs."""
+        """Return a table of each run's state, rounds, duration and uploaded bytes."""
         facts = [_facts(result) for result in self.results]
         return Table(["run", *self.names], [[name, *(each[name] for each in facts)] for name in facts[0]])
 
     def differences(self) -> Table:
-        """Return the settings that differ between the runs whose plans are there."""
+        """Return a table of the settings that differ between the runs whose plans can be read."""
         known = [settings for settings in self._settings if settings]
         rows = [
             [name, *(_setting(name, settings) for settings in self._settings)]

@@ -12,7 +12,7 @@ from fedward_protocol.reasons import Reason, describe
 
 STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")
 _GROUPS = {"dice": "Dice, 0 to 1, higher is better", "hd95": "HD95 in mm, lower is better"}
-"""The headings with which `columns` was released; the report no longer has that table."""
+"""The group headings of `columns`, which is kept as released API although the report no longer uses it."""
 _HEADINGS = {"": "mean", "wt": "WT", "tc": "TC", "et": "ET", "et_present": "ET*"}
 """The headings of the regions of BraTS, in the order of the columns."""
 _MAX_OTHER_METRICS = 6
@@ -86,7 +86,7 @@ def overall_curve(records: Sequence[RoundRecord], metric: str) -> dict[int, floa
 
 
 def mean_curve(by_site: dict[str, dict[int, float]]) -> dict[int, float]:
-    """Return the mean over sites of each model."""
+    """Average the sites' learning curves, round by round."""
     values: dict[int, list[float]] = {}
     for curve in by_site.values():
         for number, value in curve.items():
@@ -109,7 +109,7 @@ class Arms:
 
 
 def compare(result: Result, baselines: Baselines | None, metric: str) -> list[Arms]:
-    """Return the arms of each site, preceded by their mean over the sites that have all arms."""
+    """Return each site's local, federated and central score, preceded by the mean over the sites with all three."""
     if baselines is None:
         return []
 

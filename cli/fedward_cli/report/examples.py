@@ -14,7 +14,7 @@ from fedward_protocol.scores import brats
 
 BRATS_NAMES = brats.NAMES
 _LINE_WIDTH = 5
-"""In pixels; the report shows slices at less than half their size."""
+"""The width of outlines in pixels. The report shows slices at less than half their size."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,10 @@ def read_examples(out: Path, *, is_2d: bool = False) -> list[Example]:
 
 
 def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Example:
-    """Convert a slice [x, y] or [region, x, y] to images; of a volume with the front up and the right on the left."""
+    """Draw one stored example as three pictures: the scan alone, with the truth, and with the prediction.
+
+    A slice of a volume is shown in radiological orientation.
+    """
     import numpy as np
 
     from fedward_imaging.outlines import Outline, body_box, colour, data_url, draw

@@ -10,7 +10,7 @@ from fedward_protocol.scores.region_metrics import without_channel
 
 
 def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequence[RoundRecord]) -> Iterator[str]:
-    """Yield the section's sentences; none for a job without `training.channelDropout`."""
+    """Yield the report's sentences on the Dice without each channel; none without `training.channelDropout`."""
     if not (result.network and result.network.may_lack_channels and len(result.network.modalities) > 1):
         return
     channels = result.network.modalities

@@ -35,7 +35,7 @@ _METHOD = (
     "seed",
 )
 _BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "data.testFraction")
-"""Other programs are free to ignore these settings."""
+"""The settings that the card lists only for built-in tasks, because other programs may ignore them."""
 
 
 def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], board: list[SplitScores]) -> None:

@@ -30,7 +30,7 @@ def by_hospital(split: SplitScores) -> Table:
 
 
 def footnote(split: SplitScores) -> str:
-    """Return the explanation of the mark in `by_hospital`, if it has one."""
+    """Return the footnote for the asterisk in the table of `by_hospital`, or an empty string if there is none."""
     return "* This difference may be chance." if any(map(_may_be_chance, _gains_by_site(split).values())) else ""
 
 

@@ -20,7 +20,10 @@ from fedward_protocol.tensors import TensorFile
 
 
 def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> Iterator[str]:
-    """Yield the section's sentences. A job without `training.predictionChecks` has at most a warning."""
+    """Yield the report's sentences on when `fedward predict` flags a result, and on how well that works.
+
+    A job without `training.predictionChecks` gets at most a warning about what its weights reveal.
+    """
     if warning := disclosure_warning(Folder(out).model):
         yield f"Warning: {warning}."
     limits = _limits(Folder(out), result)

@@ -31,9 +31,9 @@ class SplitScores:
     """The scores of one split.
 
     Attributes:
-        metrics: their names as sites report them, the most relevant first.
-        main: metric and label that select the model, or else the most relevant metric.
-        matrices: a classifier's confusion matrices, by site and label.
+        metrics: The metrics' names as sites report them, the most relevant first.
+        main: Metric and label that select the model, or else the most relevant metric.
+        matrices: A classifier's confusion matrices, by site and label.
     """
 
     def __init__(self, split: Split, scores: list[Score], result: Result) -> None:
@@ -52,7 +52,7 @@ class SplitScores:
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
 
     def get(self, site: str, metric: str, label: str = "") -> Score | None:
-        """Return a site's score; with an empty `site`, that of all."""
+        """Return a site's score, or the score of all sites together if `site` is empty; None if there is none."""
         return self._scores.get((site, metric, label)) or self._scores.get((site, name_of_mean(metric), label))
 
     @property
@@ -114,7 +114,10 @@ class SplitScores:
         return Table(["site", "scored on", *(self.name(*column) for column in columns)], rows).without_empty_columns()
 
     def by_label(self, *, with_sites: bool = False) -> Table:
-        """Return a row for each region or class; `with_sites` adds each of a few sites, or the worst of many."""
+        """Return a table with a row for each region or class.
+
+        `with_sites` adds a column for each site, or one for the worst site if there are many.
+        """
         in_other_tables = (*_CALIBRATION, *PREDICTIVE_VALUES, *(POOLED + name for name in PREDICTIVE_VALUES))
         metrics = by_relevance({metric for _, metric, label in self._scores if label}.difference(in_other_tables))
         first = metrics[0] if metrics else "dice"
@@ -178,7 +181,7 @@ class SplitScores:
         return not any(self.get(site, "hd95", label) for label in self.labels)
 
     def gains(self) -> list[Score]:
-        """Return the gain over training alone in the most relevant metric: of all sites, then of each."""
+        """Return the gains over training alone in the most relevant metric: first for all sites, then for each site."""
         own = [score for score in self._gains if score.site]
         names = {(score.metric, score.label) for score in own}
         if not names:
@@ -189,7 +192,7 @@ class SplitScores:
         return found if len(sites) > 1 else sites
 
     def worth_joining(self) -> Table:
-        """Return a row for each of `gains`."""
+        """Return the table that compares the federated model with training alone, with a row for each of `gains`."""
         gains = self.gains()
         rows = []
         for gain in gains:
@@ -323,7 +326,7 @@ def _checked_labels(result: Result) -> Iterator[str]:
 
 
 def unit_notes(board: list[SplitScores], result: Result) -> Iterator[str]:
-    """Yield when a distance is not in millimetres."""
+    """Yield a note that distances are in pixels for images without a spacing, if any metric is shown in mm."""
     if any("mm" in wording.in_unit(metric, result).split() for split in board for metric in split.metrics):
         yield "Distances are in mm, but in pixels for images without a spacing, such as PNG."
 
@@ -361,7 +364,7 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
 
 
 def _are_weighted_alike(score: Score, gain: Score) -> bool:
-    """Return whether the score minus the gain is the other model's score. Without sums, a mean is not over patients."""
+    """Return whether a score and a gain weight the same cases alike, so that one can be subtracted from the other."""
     if score.cases != gain.cases or score.statistic == "mean of sites":
         return False
     return score.metric == AUC or (score.patients or score.cases) == gain.patients

@@ -32,11 +32,11 @@ class StudySection:
     """The parts of report and model card that describe the study.
 
     Attributes:
-        introduction: where `statement` comes from, or why there is none.
-        statement: name and text of each field of the plan's `study`; empty if none is known.
-        flow: the cases by site and split.
-        notes: on `flow`.
-        missing: what Fedward has no record of.
+        introduction: Where `statement` comes from, or why there is none.
+        statement: Name and text of each field of the plan's `study`; empty if none is known.
+        flow: The cases by site and split.
+        notes: The notes below the table `flow`.
+        missing: The items that a paper's authors must add, because Fedward has no record of them.
     """
 
     introduction: str
@@ -68,7 +68,7 @@ class _Group:
 
 
 def study_section(result: Result, board: list[SplitScores], settings: Mapping[str, str]) -> StudySection:
-    """Describe a run's study, given the fields of its plan; none if the folder lacks the plan."""
+    """Build the report's study section. `settings` holds the plan's fields, and is empty if the plan is missing."""
     stated = {name: settings.get(f"study.{name}") for name in ("title", "purpose", "contact", "ethics")}
     statement = []
     if any(stated.values()):

@@ -22,9 +22,9 @@ class SubgroupSection:
     """The subgroups of one split.
 
     Attributes:
-        metric: the title of the one that `forest` draws.
-        weakest: names the subgroup with the worst score, and says how much that means. Of a classifier, also
-            those in which it decides clearly worse.
+        metric: The title of the metric that `forest` draws.
+        weakest: Sentences that name the worst subgroup, and state whether the difference may be chance. For a
+            classifier, they also name subgroups with a clearly lower sensitivity or specificity.
     """
 
     split: Split
@@ -89,7 +89,10 @@ def _size(row: _Row) -> str:
 
 
 def _weakest(scores: Sequence[SubgroupScore], result: Result) -> str:
-    """The worst of several scores is too bad on average, so the sentence compares intervals."""
+    """Return sentences that name the weakest subgroup, and compare its interval with those of the other groups.
+
+    The lowest of several scores is biased downwards, so its value alone would mislead.
+    """
     if len({(score.column, score.subgroup) for score in scores}) < 2:
         return "Too few subgroups have a score to name the weakest."
     worst = min(scores, key=lambda score: -score.value if _is_error(score) else score.value)
@@ -109,7 +112,10 @@ def _weakest(scores: Sequence[SubgroupScore], result: Result) -> str:
 
 
 def _worse_decisions(scores: Sequence[SubgroupScore], result: Result) -> Iterator[str]:
-    """An AUC does not change if all scores of a group are lower, but the threshold then misses its positive cases."""
+    """Yield a sentence if a subgroup has a clearly lower sensitivity, and another for a lower specificity.
+
+    An AUC does not change if all scores of a group are lower, but the threshold then misses its positive cases.
+    """
     for metric in (SENSITIVITY, SPECIFICITY):
         worse = [each for each in scores if each.metric == metric and _clearly_better(each, scores)]
         if worse:
@@ -127,7 +133,7 @@ def _described(score: SubgroupScore, result: Result) -> str:
 
 
 def _peers(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[SubgroupScore]:
-    """Return the same figure of the column's other groups, if it has an interval."""
+    """Return the scores with an interval that the column's other subgroups have for the same metric and class."""
     key = (score.column, score.label, score.metric)
     same = [each for each in scores if (each.column, each.label, each.metric) == key]
     return [each for each in same if each != score and each.low is not None]

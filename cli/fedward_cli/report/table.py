@@ -32,7 +32,7 @@ class Table:
             yield "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
 
     def markdown(self) -> str:
-        """Return it as a Markdown table."""
+        """Return the table as Markdown."""
         rows = (self.header, ["---"] * len(self.header), *self.rows)
         return "\n".join(f"| {' | '.join(map(escape_markdown, row))} |" for row in rows)
 

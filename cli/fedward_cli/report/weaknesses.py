@@ -19,13 +19,13 @@ from fedward_protocol.scores.region_metrics import (
 
 _LEARNT_DICE = 0.2
 _NOTABLE_SHARE = 0.25
-"""Of the labels in the scored cases."""
+"""The share of the scored structures that must be predicted too large, or in too many pieces, to cause a finding."""
 _COMPARE_DATA = "Compare the channels and labels of these cases with those of the training (fedward data check)."
 _KEEP_TEST = "Choose settings by the validation cases; tuning by the test makes its scores optimistic."
 
 
 def model_findings(board: list[SplitScores], result: Result, filters: Filters) -> Iterator[Finding]:
-    """Yield each weakness once, with the splits that show it. Withheld scores show none."""
+    """Yield one finding for each weakness of the model that the released scores show, naming the affected splits."""
     if not result.regions:
         if finding := next(filter(None, map(recognises_hospitals, board)), None):
             yield finding

@@ -99,7 +99,7 @@ def sentence(text: str) -> str:
 
 
 def number(value: float, score: Score) -> str:
-    """Round a value as suits its score."""
+    """Format a value with the digits that suit the metric and magnitude of `score`, and with a sign for a gain."""
     sign = "+" if score.statistic == "gain" else ""
     size = max(abs(each or 0) for each in (score.value, score.low, score.high))
     if size >= 1e6 or 0 < size < 0.002:
@@ -113,7 +113,7 @@ def plural(count: int, noun: str) -> str:
 
 
 def size(score: Score, counted: str = "") -> str:
-    """Return how many patients or cases a score is of."""
+    """Return a score's sample size as text, such as "12 patients"."""
     if score.patients:
         return f"{'about ' if score.has_noise else ''}{plural(score.patients, counted or score.counted)}"
     return plural(score.cases, "case") if score.cases else "unknown"

@@ -14,7 +14,9 @@ from fedward_node.gateway.audit import Verdict, verify
 
 
 def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdict:
-    """Export the log in a folder, or that of the gateway in a namespace.
+    """Export a site's audit log and its summary to `out`, and return the result of verifying the log.
+
+    `source` is an audit folder, or the namespace of a gateway. `head` is the hash of the last known entry.
 
     A log that is not intact is exported too, as evidence, but it never replaces an earlier export.
 

@@ -15,16 +15,16 @@ Facts = Mapping[str, Any]
 
 @dataclass(slots=True)
 class Protection:
-    """Collects a job's records. A repeated transfer must be added only once.
+    """Collects the privacy protection of one job from its audit records. Add a repeated transfer only once.
 
     Attributes:
-        terms: those of the last connection; empty in the logs of earlier releases.
-        filtered: the ε and δ that the gateway's filters gave each update; 0 without a guarantee.
-        reported: likewise of a patient in the job so far, as the trainer reported them.
-        unmasked: the updates that the hub could read.
-        colluding: the sites that shared noise allows for.
-        exact_scores: the sets of scores without noise.
-        noise: the guarantee of the others.
+        terms: The job's terms as recorded at its last connection; empty in the logs of earlier releases.
+        filtered: The ε and δ that the gateway's filters gave each update; 0 without a guarantee.
+        reported: For each update, the ε and δ that a patient had spent in the job, as the trainer reported them.
+        unmasked: The number of updates that the hub could read.
+        colluding: The number of sites that may collude with the hub under shared noise.
+        exact_scores: The number of sets of scores that left without noise.
+        noise: The privacy guarantee of the scores that left with noise.
     """
 
     terms: Facts = field(default_factory=dict)
@@ -51,7 +51,7 @@ class Protection:
 
     @property
     def patient_loss(self) -> Loss | None:
-        """The largest that the trainer reported; None unless it reported one with each update."""
+        """The largest patient-level privacy loss that the trainer reported; None unless every update had one."""
         if not self.reported or not all(epsilon for epsilon, _ in self.reported):
             return None
         epsilons, deltas = zip(*self.reported, strict=True)

@@ -36,7 +36,10 @@ _CHANGES = {
 
 @dataclass(slots=True)
 class Period:
-    """What left for one job, or of one data set without a job, in one month. A repeated transfer counts once."""
+    """The totals that left the hospital in one month for one job, or for one data set outside any job.
+
+    A repeated transfer counts once.
+    """
 
     month: str
     job: str
@@ -56,7 +59,7 @@ class Period:
 
     @property
     def privacy_loss(self) -> str:
-        """The data set's ε at the last of these updates and noisy scores."""
+        """The ε that the data set had spent after the month's last update or noisy scores, as text."""
         parts = [_rated(self.spent_epsilon, self.spent_delta)] if self.spent_epsilon else []
         if self.spent_epsilon_of_patients and self.has_unbounded_updates:
             parts.append("per patient no guarantee, because of earlier updates without one")
@@ -80,7 +83,7 @@ class Job:
 
 
 class Summary:
-    """Collects the records of one log in their order."""
+    """Groups the records of one audit log, given in their order, by job and by month."""
 
     def __init__(self, records: Iterable[Facts]) -> None:
         self.site = ""

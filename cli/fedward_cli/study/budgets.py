@@ -11,7 +11,7 @@ from fedward_protocol.privacy.loss import MEANINGFUL_DELTA, MEANINGFUL_EPSILON
 
 
 def total(subject: Subject) -> str:
-    """Return what all jobs so far have spent of the data set, whether or not a budget limits that."""
+    """Return a sentence on the total ε that all jobs have spent on the data set, even if it has no budget."""
     spent = subject.spent
     if spent is None:
         return "What other jobs on this data set reveal adds to this. Their total ε is not known to this page."
@@ -44,7 +44,7 @@ def _left(name: str, limit: float, spent: float | None, *, is_known: bool) -> st
 
 
 def unlimited_sums(subject: Subject, account: Account) -> Iterator[str]:
-    """Yield where the ε of several jobs add up to more than that of this one suggests."""
+    """Yield a warning if the policy does not limit the total ε of all jobs, or if this job makes it too large."""
     if account.privacy.limits_only_single_jobs:
         yield (
             "Your policy limits the ε of each job (maxEpsilon), but not their sum, so repeated jobs can average the "

@@ -98,7 +98,7 @@ class _Change:
 
     @property
     def size(self) -> int:
-        """About the number of its settings."""
+        """The approximate number of settings that this change covers."""
         return max(len(each) if isinstance(each, dict) else 1 for each in (self.before, self.now))
 
     def matches(self, patterns: tuple[str, ...]) -> bool:

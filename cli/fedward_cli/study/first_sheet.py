@@ -138,7 +138,7 @@ def _has_exposed_scores(account: Account) -> bool:
 
 
 def _protections(account: Account) -> list[Loss]:
-    """Return the losses that are guarantees: of the updates, and of the scores."""
+    """Return the privacy losses of the updates and of the scores, each only if it is a meaningful guarantee."""
     of_site = account.whole_site if account.protects_site else None
     of_updates = account.training if account.protects_training else of_site
     of_scores = account.held_out if account.protects_held_out and account.sends_scores else None

@@ -24,7 +24,7 @@ def plain(text: object) -> str:
 
 
 def visible(code: str) -> str:
-    """Write such characters as escapes, so that a reader sees the code that Python sees."""
+    """Escape control, bidirectional and invisible characters, so that a reader sees the code that Python runs."""
     hidden = ("Cc", "Cf", "Cs", "Zl", "Zp")
     text = code.replace("\r\n", "\n")
     return "".join(
@@ -33,7 +33,7 @@ def visible(code: str) -> str:
 
 
 def first_sheet_as_text(review: Review) -> str:
-    """Return the sheet that is signed."""
+    """Return the review's first sheet, which the hospital signs, as text for a terminal."""
     lines = [plain(f"{review.job} at {review.site}: {review.state}"), textwrap.fill(plain(review.purpose), _WIDTH)]
     for heading, text in review.opening:
         lines += ["", heading, textwrap.fill(plain(text), _WIDTH, initial_indent="  ", subsequent_indent="  ")]

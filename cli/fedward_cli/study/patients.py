@@ -36,7 +36,7 @@ _AFTER_ERASURE = (
 
 @dataclass(slots=True)
 class Answer:
-    """What was found of a patient.
+    """The result of a search for a patient: the jobs that used them, and the copies of their data.
 
     Attributes:
         is_known: a job has used them, or a file names them.
@@ -49,7 +49,7 @@ class Answer:
     obstacles: list[str] = field(default_factory=list)
 
     def add_uses(self, found: dict[str, Any], key: bytes, prefix: str = "") -> list[PatientUse]:
-        """Add and return what a gateway's cohorts record."""
+        """Add a line for each job in a gateway's reply `found` that has used the patient, and return these uses."""
         uses = [PatientUse.model_validate(each) for each in found["uses"]]
         self.lines += [prefix + line for line in [*map(_describe, uses)] or ["no job's cohort has this patient"]]
         self.lines += [f"{prefix}{job} continues a model that they trained" for job in found.get("continued", ())]
@@ -76,7 +76,9 @@ class Answer:
 
 
 def search_hospital(name: str, namespace: str | None, *, erase: bool = False, only: Collection[str] = ()) -> Answer:
-    """Search a site's gateway and its trainers' states, for copies of all data sets or `only` of some.
+    """Search a site's gateway and trainer volumes for a patient, and with `erase` delete the copies.
+
+    `only` limits the search for copies to these data sets.
 
     Raises:
         ClusterError: the site cannot be searched, or the user may not erase.
@@ -160,7 +162,7 @@ def _undecided(state: TrainerState) -> str:
 
 
 def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[str] = ()) -> Answer:
-    """Search each site of a local run, or `only` some.
+    """Search a local run for a patient, and with `erase` delete the copies. `only` limits this to some sites.
 
     Raises:
         InputError: the folder has no run with cohorts, it is unclear who is meant,
@@ -207,7 +209,10 @@ def import_states(given: Path | None) -> list[Path]:
 
 
 def search_imports(name: str, folders: Collection[Path], answer: Answer, *, erase: bool, is_partial: bool) -> None:
-    """Add what DICOM imports hold of a patient, who with `is_partial` withdraws from only some data sets."""
+    """Add the copies that DICOM imports hold of a patient to `answer`, and with `erase` delete them.
+
+    `is_partial` means that the patient withdraws from only some data sets.
+    """
     patient = name.partition("_")[0]
     if not PSEUDONYM.fullmatch(patient):
         return
@@ -236,7 +241,7 @@ def _in_import(folder: Path, patient: str, answer: Answer, *, erase: bool) -> li
 
 
 def _add_earlier_runs(answer: Answer, folder: Folder, name: str) -> None:
-    """Follow the runs that a run's model descends from, also to the sites that took part only there."""
+    """Add to `answer` the earlier runs that this run's model descends from and whose cohorts have the patient."""
     unsearched = {each.job.uid: each for each in folder.read_plan().ancestors}
     for run in earlier_runs(folder):
         if not key_file(run).exists():
@@ -261,17 +266,20 @@ def _add_earlier_runs(answer: Answer, folder: Folder, name: str) -> None:
 
 
 def at_hospital(name: str, namespace: str | None) -> list[str]:
-    """Return the lines of `search_hospital`."""
+    """Search a hospital for a patient without erasing anything, and return the lines to print."""
     return search_hospital(name, namespace).text(is_erased=False)
 
 
 def in_run(name: str, out: Path) -> list[str]:
-    """Return the lines of `search_run`."""
+    """Search a local run for a patient without erasing anything, and return the lines to print."""
     return search_run(name, out).text(is_erased=False)
 
 
 def _check_choice(places: set[str], only: Collection[str], kind: str, *, erase: bool) -> None:
-    """Refuse to guess among the places that have a name: each may number its patients from 1."""
+    """Raise an InputError if `only` names a place without the patient, or if an erasure would be ambiguous.
+
+    `places` are the sites or data sets that have the patient's name. Each may use that name for another person.
+    """
     if unknown := sorted(set(only) - places):
         raise InputError(f"--only {unknown[0]}: no such {kind} has this patient; list them without --only and --erase")
     if erase and not only and len(places) > 1:
@@ -291,7 +299,7 @@ def _describe(use: PatientUse) -> str:
 
 
 def _by_folder(copies: Iterable[tuple[PurePath, str]]) -> Iterator[str]:
-    """Yield one line for the files of a folder that hold the same."""
+    """Yield one line for each group of files in the same folder with the same kind of content."""
     groups: dict[tuple[PurePath, str], list[PurePath]] = {}
     for path, content in copies:
         groups.setdefault((path.parent, content), []).append(path)

@@ -28,17 +28,17 @@ class Review:
     """The content of the page. Much of its text comes from the hub, and is shown as plain text only.
 
     Attributes:
-        guarantee: one sentence with what is guaranteed, and what is not.
-        statement: the researcher's own words.
-        facts: what follows from the plan and the hospital's policy.
-        stays: what does not leave.
-        warnings: the gravest first.
-        appendix: the whole of the lists that `facts` cuts short.
-        code: the researcher's files by path.
-        opening: the three statements with which the first sheet begins.
-        for_patients: the first sheet's account of protection and retention.
-        open_points: what to settle before signing.
-        purpose: one sentence with what the job does.
+        guarantee: One sentence with what is guaranteed, and what is not.
+        statement: The researcher's own words.
+        facts: What follows from the plan and the hospital's policy.
+        stays: What does not leave.
+        warnings: The warnings about the job, the gravest first.
+        appendix: The whole of the lists that `facts` cuts short.
+        code: The researcher's files by path.
+        opening: The three statements with which the first sheet begins.
+        for_patients: The first sheet's account of protection and retention.
+        open_points: What to settle before signing.
+        purpose: One sentence with what the job does.
     """
 
     job: str
@@ -144,7 +144,7 @@ def _code(plan: Plan) -> dict[str, str]:
 
 
 def _differences(compared: Comparison) -> str:
-    """Return every weakening, and the first of the other differences."""
+    """Describe the differences from an approved job: all that may weaken privacy, and the first few others."""
     parts = [f"May protect less: {'; '.join(compared.weakenings)}"] if compared.weakenings else []
     parts += [f"Others: {_listed(compared.others, '; ')}"] if compared.others else []
     return f"from {compared.job}, which you approved. {'. '.join(parts) or 'None'}"

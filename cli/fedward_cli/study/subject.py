@@ -34,19 +34,19 @@ from fedward_protocol.privacy.utility import can_be_estimated
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """A job at one site.
+    """The input of a review: a job, with what is known about it at one site.
 
     Attributes:
-        policy: with the terms of the job's data set; None if it is not known.
-        state: what has been decided so far.
-        objection: why the policy rejects the job.
-        inspected: the last inspection of the data set.
-        spent: of the data set's privacy budgets; None if that is not known.
-        approved_before: the other jobs on this data set that the hospital has approved.
-        traffic: as in `fedward plan`; empty if the model's size is not known.
-        parameters: that the job trains; None if the model's size is not known.
-        open_network: which network policies open the site's pods, whether or not the hospital has accepted them yet.
-        is_network_unknown: the job is at a hospital whose report on its network policies is missing.
+        policy: The site's policy, with the terms for the job's data set; None if it is not known.
+        state: What has been decided so far.
+        objection: Why the policy rejects the job.
+        inspected: The last inspection of the data set.
+        spent: The ε that the data set has spent so far; None if that is not known.
+        approved_before: The other jobs on this data set that the hospital has approved.
+        traffic: The traffic estimates of `fedward plan`; empty if the model's size is not known.
+        parameters: The number of parameters that the job trains; None if the model's size is not known.
+        open_network: Which network policies open the site's pods, whether or not the hospital has accepted them yet.
+        is_network_unknown: The job is at a hospital whose report on its network policies is missing.
     """
 
     plan: Plan
@@ -101,14 +101,17 @@ def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
 
 
 def at_hospital(name: str, namespace: str | None) -> Subject:
-    """Return a job of a hospital's cluster. Only the built-in task's model is measured: no foreign code runs here."""
+    """Read the job to review from a hospital's cluster.
+
+    The model's size is measured only for a built-in task, so that no foreign code runs on this machine.
+    """
     subject = of_site_job(find_site_job(name, namespace))
     model = subject.plan.model
     return _measured(subject, ModelSource(network=model.network), None) if model.is_built_in else subject
 
 
 def of_file(file: Path) -> list[Subject]:
-    """Return a job's file for each site whose policy it has, or else once without a policy.
+    """Read a job file, and return a `Subject` for each site whose policy it contains, or else one without a policy.
 
     Raises:
         InputError: the file is no valid job, or only a hub can complete it.

@@ -18,12 +18,12 @@ _ROWS: Mapping[TaskName, TaskCommands] = {
 
 
 def commands_for(task: BuiltInTask) -> TaskCommands:
-    """Return a task's row."""
+    """Return the task-specific behaviour of the commands for a built-in task."""
     return _ROWS[task.name]
 
 
 def commands_of(plan: Plan) -> TaskCommands | None:
-    """Return the row of a plan's task; None for a bundle or a script."""
+    """Return the task-specific behaviour of the commands for a plan; None for a bundle or a script."""
     task = plan.model.built_in_task
     return commands_for(task) if task else None
 

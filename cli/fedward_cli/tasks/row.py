@@ -15,27 +15,29 @@ if TYPE_CHECKING:
     from fedward_cli.folders.run import Folder
 
 Thresholds = Mapping[str, float]
-"""By the key of a class."""
+"""A classifier's decision thresholds, by class key."""
 
 
 @dataclass(frozen=True, slots=True)
 class TaskCommands:
-    """One task's row. Every command imports it, so its functions import slow modules only when they are called.
+    """The functions and settings by which the commands differ between built-in tasks.
+
+    Every command imports them, so the functions import slow modules only when they are called.
 
     Attributes:
-        settings: returns the main settings that were configured automatically.
-        labels: returns what a hospital's labels are used for, given a function that lists names.
-        describe: returns the task's part of the result, given the hub's thresholds.
-        write_bundle: writes the delivered model in the form in which it is passed on.
-        prediction: what `fedward predict` writes for each scan.
-        prediction_folder: the name that is suggested for its `--out`.
-        purpose: returns the words after "a model that", given a function that lists names.
-        cautions: returns what its updates reveal without noise, if more is known of that than for any update.
-        unused_fields: returns the paths of fields that apply to the task, but have no effect on this plan.
-        footprint: estimates what preparing a scan takes, given the share that is not zero; None without an estimate.
-        note_data: stores in a run's folder what prediction needs to know of the sites' data sets, the largest first.
-        has_examples: whether the report shows example cases, which `write_examples` of its program draws.
-        has_private_baselines: whether `--baselines` works with differential privacy.
+        settings: Returns the main settings that were configured automatically.
+        labels: Returns what a hospital's labels are used for, given a function that lists names.
+        describe: Returns the task's part of the result, given the hub's thresholds.
+        write_bundle: Writes the delivered model in the form in which it is passed on.
+        prediction: What `fedward predict` writes for each scan.
+        prediction_folder: The folder name that is suggested for `fedward predict --out`.
+        purpose: Returns the words after "a model that", given a function that lists names.
+        cautions: Returns the task's own warnings about what its updates reveal without noise.
+        unused_fields: Returns the paths of fields that apply to the task, but have no effect on this plan.
+        footprint: Estimates what preparing a scan takes, given the share that is not zero; None without an estimate.
+        note_data: Stores in a run's folder what prediction needs to know of the sites' data sets, the largest first.
+        has_examples: Whether the report shows example cases, which `write_examples` of its program draws.
+        has_private_baselines: Whether `--baselines` works with differential privacy.
     """
 
     settings: Callable[[Plan], str]

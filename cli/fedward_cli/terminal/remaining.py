@@ -5,11 +5,14 @@ from __future__ import annotations
 from fedward_cli.observation.progress import Progress, SiteProgress
 
 _SHORTEST_S = 10.0
-"""The pace of a shorter time says little."""
+"""The shortest observed training time from which the remaining time is estimated."""
 
 
 class RemainingTime:
-    """Extrapolates the pace since the first advance that it saw, so that loading and earlier attempts do not count."""
+    """Estimates the remaining training time from the pace since the first observed progress.
+
+    Loading and earlier attempts therefore do not count.
+    """
 
     def __init__(self) -> None:
         self._position: float | None = None
@@ -17,7 +20,7 @@ class RemainingTime:
         self._seconds: float | None = None
 
     def update(self, progress: Progress, now: float) -> float | None:
-        """Return the seconds left at the last advance; None while that is unknown. `now` is in seconds."""
+        """Record the progress at `now`, in seconds, and return the estimated seconds left; None if still unknown."""
         if progress.state not in ("Training", "Aggregating"):
             self._position = self._first = self._seconds = None
             return None

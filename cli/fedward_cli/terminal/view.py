@@ -31,15 +31,15 @@ _STAGES = {
     "submit": "Submitting",
     "wait": "Waiting",
 }
-"""What a site does, unless it trains."""
+"""The display names of a site's stages other than training."""
 _STATES = {"Absent": "Not connected", "Attending": "Connected"}
 """The aggregator's states of a site that need plainer words."""
 _FEW_ROUNDS = 30
-"""Each round of such a job gets a line; of a longer job, each tenth of its rounds."""
+"""The most rounds for which each round gets a progress line. A longer job gets one for each tenth of its rounds."""
 _QUIET_S = 60.0
-"""After so long without a line, any progress gets one."""
+"""The time without output after which any progress is printed, even between milestones."""
 _OTHER_LINES = 6
-"""The lines beside the sites' rows: bar and tally, which may both wrap, the heading and the cursor."""
+"""The terminal lines to reserve for the progress bar, the count of hidden sites, the heading and the cursor."""
 
 
 class View:
@@ -108,7 +108,7 @@ class Lines(View):
 
 
 class FewLines(Lines):
-    """For a run that ends with a summary of all rounds. Its only milestone is the start of the training."""
+    """A quieter `Lines` for a run that ends with a summary. Its only milestone is the start of training."""
 
     def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__(write, clock)
@@ -185,7 +185,10 @@ class LiveTable(View):
 
 
 def _fit(sites: Sequence[SiteProgress], rows: int) -> tuple[Sequence[SiteProgress], Sequence[SiteProgress]]:
-    """Return the sites that get a row, and the others. Where rows are short, problems come first, then the awaited."""
+    """Split the sites into those that fit into `rows` table rows, and the rest.
+
+    If not all fit, sites with problems come first, then absent sites, then sites that are still training.
+    """
     rows = max(rows, 1)
     if len(sites) <= rows:
         return sites, ()
@@ -214,7 +217,7 @@ def _summary(progress: Progress, seconds_left: float | None) -> str:
 
 
 def _score(scored: Progress | SiteProgress, job: Progress) -> str:
-    """Return a score with the round of its model. That of the initial model is no progress, unless nothing trains."""
+    """Format a score with its model's round. The initial model's score is shown only if the job has no rounds."""
     is_untrained = scored.evaluated_round == 0 and job.rounds > 0
     if scored.value is None or is_untrained:
         return ""

@@ -22,7 +22,7 @@ from fedward_server.export import reading
 
 
 def main() -> int:
-    """Print progress to stdout; return 1 if something is missing in the end."""
+    """Run the MLflow tracker, and return the exit code: 1 if some data could not be logged."""
     parser = argparse.ArgumentParser(prog="fedward-tracker", description=__doc__)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--credentials", type=Path, metavar="FOLDER", help="a Secret's keys, one file each")
@@ -51,11 +51,11 @@ def collect(volume: Path, plan_file: Path, status: dict[str, str], folder: Folde
     """Write the folder of a FederatedJob that has ended, without the updates of single sites.
 
     Args:
-        volume: the aggregator's journal and models, read-only.
-        plan_file: the job's plan.
+        volume: The aggregator's journal and models, read-only.
+        plan_file: The job's plan.
         status: `state`, `attempt`, `startTime`, `completionTime`, `reason`, `message` and `tracking` of the job,
             and its `image` if it has its own.
-        folder: takes the result, as of a local run.
+        folder: The output folder, which is filled like the folder of a local run.
     """
     plan = Plan.parse(plan_file.read_bytes())
     folder.make()

@@ -11,7 +11,7 @@ from fedward_protocol.probes import LabelledRegistry
 
 
 class Metrics:
-    """`registry` is what /metrics serves."""
+    """The MLflow tracker's Prometheus metrics. `/metrics` serves `registry`."""
 
     def __init__(self, job: JobIdentity) -> None:
         registry = LabelledRegistry({"job_namespace": job.namespace, "job_name": job.name})
@@ -23,7 +23,7 @@ class Metrics:
         self.registry = registry
 
     def record(self, logged_round: int, succeeded: bool) -> None:
-        """Record an attempt to log."""
+        """Record whether an attempt to log to MLflow succeeded, and the last round that is logged."""
         self._logged.set(logged_round)
         self._up.set(succeeded)
         if not succeeded:

@@ -40,7 +40,7 @@ _STATUS = {"Completed": "FINISHED", "Failed": "FAILED"}
 
 
 class TrackingError(Exception):
-    """A request to the server failed; the text continues a sentence that begins with the server."""
+    """A request to MLflow failed. The message completes a sentence that begins with "MLflow at URL"."""
 
 
 def parameters(plan: Plan) -> dict[str, str]:
@@ -70,7 +70,7 @@ class RunLogger:
         self._client = MlflowClient(uri)
         self._run: Run | None = None
         self.address = ""
-        """The run's page."""
+        """The URL of the run's page in MLflow."""
         self.logged = 0
         """The last round that is logged in full."""
 

@@ -16,11 +16,11 @@ from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """A value of the federation, or of one site of it.
+    """One point of a chart: a value of the whole federation, or of one site.
 
     Attributes:
         name: `dice_et`, `train_seconds`; the same for a site and for the federation.
-        step: rounds aggregated into the model that was measured; of training, the round.
+        step: The round of the evaluated model, or for a training value the round in which it was measured.
         at: Unix seconds, the aggregator's clock.
         site: None for the federation.
     """
@@ -33,7 +33,7 @@ class Point:
 
     @property
     def key(self) -> str:
-        """Its name among those of all sites: `north/dice`; what belongs to the federation has no slash."""
+        """The metric's key in MLflow: `north/dice` for a site, and `dice` for the federation."""
         return self.name if self.site is None else f"{self.site}/{self.name}"
 
 
@@ -41,9 +41,9 @@ def points_of(parts: Sequence[RoundRecord], closed: ClosedRound | None, chosen_b
     """Return the points of one round, or of the evaluation of the last model.
 
     Args:
-        parts: each site's part in it; all of them measured the same model.
-        closed: the round as a whole; None for the evaluation.
-        chosen_by: the metric that the best model is chosen by.
+        parts: Each site's record of the round. All of them evaluated the same model.
+        closed: The round as a whole; None for the evaluation.
+        chosen_by: The metric that the best model is chosen by.
     """
     if not parts:
         return []
@@ -63,7 +63,7 @@ def points_of(parts: Sequence[RoundRecord], closed: ClosedRound | None, chosen_b
 
 
 def delivered_points(result: Result, at: float) -> list[Point]:
-    """Return the scores of the delivered model, under names of their own: a curve ends with the last model instead."""
+    """Return the delivered model's scores as points with separate names, since the curves end with the last model."""
     if result.model is None:
         return []
     step = result.model.round
@@ -82,7 +82,7 @@ def delivered_points(result: Result, at: float) -> list[Point]:
 
 
 def _measured(parts: Sequence[RoundRecord], chosen_by: str) -> dict[str, float]:
-    """Return the means over sites, and over all cases of the metric that chooses the best model."""
+    """Return each metric's mean over sites, and the overall score of `chosen_by` as `NAME_over_cases`."""
     pooled_auc = pooled_aucs(parts).get(parts[0].evaluated_round)
     values = overall_metrics({part.site: part.metrics for part in parts}, pooled_auc)
     values = _with_named_means(values, [part.metrics for part in parts], is_pooled=pooled_auc is not None)
@@ -102,7 +102,7 @@ def _with_named_means(values: dict[str, float], sites: Sequence[Metrics], *, is_
 
 
 def _federation_values(parts: Sequence[RoundRecord], closed: ClosedRound) -> dict[str, float]:
-    """Return what the federation did in a round."""
+    """Return the federation's traffic, numbers of sites, timings and mean training loss in a round."""
     values: dict[str, float] = {
         "bytes_up": sum(part.nbytes_up for part in parts),
         "bytes_down": sum(part.nbytes_down for part in parts),
@@ -120,7 +120,7 @@ def _federation_values(parts: Sequence[RoundRecord], closed: ClosedRound) -> dic
 
 
 def _site_values(part: RoundRecord) -> dict[str, float]:
-    """Return what a site did in a round."""
+    """Return a site's traffic, timings, aggregation weight, training loss and ε in a round."""
     values: dict[str, float] = {
         "bytes_up": part.nbytes_up,
         "bytes_down": part.nbytes_down,
@@ -152,9 +152,9 @@ class TensorBoard:
         """Write closed rounds, each passed once, and at the end the evaluation of the last model.
 
         Args:
-            records: the sites' parts; those of other rounds are ignored.
-            rounds: the closed rounds.
-            is_over: whether the run has completed.
+            records: The sites' round records. Updates of rounds that are not in `rounds` are ignored.
+            rounds: The closed rounds.
+            is_over: Whether the run has completed.
         """
         points = []
         for closed in rounds:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from fedward_cli.tracking.mlflow_run import RunLogger
 
 SETTINGS = "tracking.json"
-"""Under `run/`: the job's `spec.tracking`."""
+"""The file in `run/` that stores the job's `spec.tracking`."""
 NOT_INSTALLED = f"logging to MLflow needs its client, which is not installed: {install_command('tracking')}"
 PATIENCE_S = 60.0
 """How long an unavailable server is retried after the run has ended."""
@@ -54,18 +54,18 @@ def track(
     """Log a run's folder until the run has ended and everything is logged.
 
     Args:
-        out: the run's folder.
-        uri: address of the MLflow server; defaults to the job's.
-        experiment: defaults to the job's.
-        say: called with progress messages.
-        on_attempt: called after each attempt with the last logged round, and whether the attempt succeeded.
-        on_end: called with the address of MLflow's run and the last logged round.
+        out: The run's folder.
+        uri: Address of the MLflow server; defaults to the job's.
+        experiment: The MLflow experiment; defaults to the one in the job's `spec.tracking`.
+        say: Called with progress messages.
+        on_attempt: Called after each attempt with the last logged round, and whether the attempt succeeded.
+        on_end: Called with the address of MLflow's run and the last logged round.
 
     Returns:
         Whether everything is logged. False if the server stayed unavailable for `PATIENCE_S` after the end of the run.
 
     Raises:
-        InputError: the folder is not a run's, no server is named, or MLflow's client is not installed.
+        InputError: The folder is not a run's, no server is named, or MLflow's client is not installed.
     """
     folder = Folder(out)
     if not folder.plan.exists():

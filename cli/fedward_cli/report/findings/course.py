@@ -17,7 +17,7 @@ _REMEDIES = {DATA_CHANGED: "Earlier rounds used the earlier data. For a model of
 
 
 def course_findings(result: Result, out: Path) -> Iterator[Finding]:
-    """Yield what went otherwise than planned."""
+    """Yield the findings about a run's failure, problems, missed rounds, missing weights and local layers."""
     if failure := result.failure:
         when = f" in round {failure.round}" if failure.round else ""
         message = sentence(f"the job failed{when}: {explain(failure.reason, failure.detail)}")
@@ -60,7 +60,10 @@ def _of_problem(problem: Problem, result: Result) -> Finding:
 
 
 def _missed_rounds(result: Result) -> Iterator[Finding]:
-    """A site that has failed is not awaited, so no round records it as missing. On a cluster, no problem does."""
+    """Yield one finding for the training sites that missed rounds.
+
+    The sites' numbers of rounds are compared, because no round records a failed site as missing.
+    """
     troubled = {problem.site for problem in result.problems}
     fullest = max((site.rounds for site in result.sites), default=0)
     troubled.update(site.name for site in result.sites if site.rounds < fullest)

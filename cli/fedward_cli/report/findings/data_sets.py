@@ -13,7 +13,7 @@ from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.reasons import Reason
 
 _NOTES = (NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.CASES_REPEATED, NoticeCode.CLASS_SHARES_DIFFER)
-"""Sound data sets have these too."""
+"""The data warnings that are reported only as notes, because sound data sets have them too."""
 _OF_MOVED_MASKS = (NoticeCode.MASKS_MISPLACED, NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.LABEL_ON_BLANK)
 _SYMPTOMS: Mapping[str, Sequence[str]] = {
     Cause.MIRRORED: _OF_MOVED_MASKS,

@@ -14,7 +14,7 @@ from fedward_protocol.label_check.findings import findings_path, read_findings
 from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS
 
 _FIRM_DOUBT_OF_MASK = 0.75
-"""A mask reaches it if it shares nothing with a prediction whose confidence is a half."""
+"""The doubt from which a mask counts as contradicted. It equals no overlap with a prediction of confidence 0.5."""
 _FIRM_DOUBT_OF_CLASS = 0.9
 
 
