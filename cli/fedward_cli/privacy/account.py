@@ -69,9 +69,9 @@ class Account:
 
     @property
     def scores_exact_layers(self) -> bool:
-        """Whether scores leave of a model whose local layers had too little noise in training.
+        """Whether the site sends the scores of a model whose local layers have no privacy guarantee.
 
-        No filter covers those.
+        Local layers pass no filter, so only noise in training can protect them.
         """
         return self.sends_updates and self.sends_scores and bool(self.plan.model.local) and not self.protects_training
 
