@@ -15,7 +15,7 @@ LONGEST_NAME = 64
 
 ABSENT = "0"
 PRESENT = "1"
-"""The classes of a finding that cells list beside others."""
+"""`ABSENT` and `PRESENT` are the classes of a finding from a column that lists several findings in a cell."""
 
 Wanted = Mapping[str, Sequence[str]]
 """The classes of each target of a job. Without classes, a target has those that the data set has."""
@@ -26,9 +26,9 @@ _TRUTH_VALUES = {
     **dict.fromkeys(("wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar", "prawda"), "true"),
     **dict.fromkeys(("falsch", "faux", "falso", "onwaar", "fałsz"), "false"),
 }
-"""A spreadsheet saves them in its own language."""
+"""The words for true and false that spreadsheets save in other languages."""
 _SEPARATOR = re.compile(r"[_\s]+|(?<=[^\W_])-(?=[^\W_])")
-"""Any other hyphen is a sign, as in HER2- and -1."""
+"""Matches the separators between words. Any other hyphen is a sign, as in HER2- and -1."""
 
 
 def written_class(text: str) -> str:

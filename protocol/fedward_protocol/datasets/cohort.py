@@ -23,7 +23,7 @@ MOST_NBYTES = 64 << 20
 """The largest stored cohort: several hundred thousand cases."""
 
 Part = Literal["training", "validation", "test", "unused"]
-"""Unused cases were there at the start, but unreadable, a copy, or left out by the data set's own split."""
+"""A case's split in a cohort. An unused case was there at the start, but was unreadable, a copy, or left out."""
 USED_PARTS: tuple[Part, ...] = ("training", "validation", "test")
 
 Pseudonym = Annotated[str, Field(pattern=r"^([0-9a-f]{16})?$")]
@@ -37,18 +37,18 @@ def pseudonym(key: bytes, name: str) -> str:
 
 
 def key_id(key: bytes) -> str:
-    """Return what identifies a key without revealing it."""
+    """Return a hash that identifies a key without revealing it."""
     return pseudonym(key, "\0key")
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One case.
+    """One case of a cohort, under pseudonyms.
 
     Attributes:
-        image: the fingerprint of its scans as they were at the start; empty if that is not known, or was erased.
-        label: likewise for its labels.
-        has_left: its patient has opted out since. That is never undone.
+        image: the fingerprint of the case's scans at the job's start; empty if unknown or erased.
+        label: the fingerprint of the case's labels at the job's start; empty if unknown or erased.
+        has_left: the patient has opted out since the job's start. That is never undone.
     """
 
     case: Pseudonym
@@ -59,7 +59,7 @@ class Member:
     has_left: bool = False
 
     def without_fingerprints(self) -> Member:
-        """Return only the record of its use. With the key, the fingerprint of a label shows which class it is."""
+        """Return the member without `image` and `label`. With the key, a label's fingerprint shows its class."""
         return replace(self, image="", label="")
 
 
@@ -71,7 +71,7 @@ class Changes:
         waiting: new cases, which only a later job uses.
         missing: members that are gone, unusable, or held back by an unclear opt-out.
         changed_scans: members with other images than at the start.
-        changed_labels: likewise.
+        changed_labels: members with other labels than at the start.
         unknown_opt_outs: lines of the opt-outs that do not name exactly one patient.
     """
 
@@ -84,11 +84,11 @@ class Changes:
 
 @dataclass(frozen=True, slots=True)
 class Cohort:
-    """The members of a job; there are none until it is fixed.
+    """The cases that a job uses at a site. There are no members until the cohort is fixed.
 
     Attributes:
-        key: the `key_id` of its pseudonyms.
-        earlier: until it is fixed, the members of the jobs whose model it continues.
+        key: the `key_id` of the key from which the pseudonyms are derived.
+        earlier: the members of the jobs whose model this job continues; empty once the cohort is fixed.
     """
 
     key: Pseudonym = ""
@@ -118,7 +118,7 @@ class Cohort:
         return len(self.departed())
 
     def patients_with(self, pseudonyms: Iterable[str]) -> frozenset[str]:
-        """Return the patients that pseudonyms mean. One that is no patient's may be that of a case."""
+        """Return the patients who have one of these pseudonyms, or else a case with it."""
         owners = {member.case: member.patient for member in self.members}
         owners |= {member.patient: member.patient for member in self.members}
         return frozenset(owners[each] for each in pseudonyms if each in owners)
@@ -141,7 +141,7 @@ class Cohort:
         return all(now in (then, replace(then, has_left=True)) for now, then in bare)
 
     def updated_by(self, found: Cohort) -> Cohort:
-        """Return what is stored of a cohort that `follows` this one. No erased fingerprint comes back."""
+        """Return this cohort with the departures and changes of `found`. No erased fingerprint comes back."""
         pairs = zip(self.members or found.members, found.members, strict=True)
         members = tuple(replace(then, has_left=now.has_left) for then, now in pairs)
         return replace(found, members=members).without_fingerprints(found.departed())
@@ -166,8 +166,8 @@ class CohortRecord(Frozen):
     """What a gateway stores about a job.
 
     Attributes:
-        continues: uids of the jobs whose models it started from, and of theirs.
-        model: SHA-256 of the model that it delivered, if that was trained.
+        continues: the uids of the jobs whose models this job started from, and of their ancestors.
+        model: the SHA-256 of the job's delivered model, if that was trained.
     """
 
     job: JobIdentity

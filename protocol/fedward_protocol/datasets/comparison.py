@@ -19,13 +19,13 @@ SPACING_RATIO = 1.5
 _CONTRAST = 150.0
 """Hounsfield units by which a contrast agent may shift the mean of an organ."""
 _ODDS_RATIO = 3.0
-"""Between the shares of a class at two sites, such as 25 % and 50 %, from which they differ strongly."""
+"""The odds ratio above which a class's shares at two sites differ strongly, as between 25 % and 50 %."""
 _STANDARD_ERRORS = 3.0
-"""By which the logarithm of that ratio must exceed 0, so that chance at small sites gives no warning."""
+"""The standard errors by which the log odds ratio must exceed 0, so that chance gives no warning."""
 
 _Sites = Mapping[str, Statistics]
 _Labels = list[dict[str, LabelStatistics]]
-"""Each label by the sites that declare it."""
+"""For each label, its statistics by the name of each site that declares it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Difference:
     """A warning about several sites.
 
     Attributes:
-        sites: sorted; those that lack something, or all that were compared where none is at fault.
+        sites: the sorted names of the sites that lack something, or of all compared sites if none is at fault.
     """
 
     code: NoticeCode
@@ -100,7 +100,7 @@ def _by_site(values: Mapping[str, str]) -> str:
 
 
 def solved_by(*, resamples: bool, resizes: bool, shares_channels: bool = False) -> tuple[NoticeCode, ...]:
-    """Return the warnings that a job deals with: by its spacing, by resizing, or by channels that all sites have."""
+    """Return the codes of the warnings that do not matter if a job resamples, resizes or uses common channels."""
     solved = [NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS] if resamples or resizes else []
     if resizes:
         solved.append(NoticeCode.UNITS_DIFFER)

@@ -36,7 +36,7 @@ _MOST_LINES_ABOVE_HEADER = 30
 
 
 def dissent_in_file(path: Path) -> str | None:
-    """Return `dissent_in` a text table. One that cannot be read gives no labels either, so it is skipped."""
+    """Apply `dissent_in` to a CSV or TSV file. An unreadable file gives no labels either, so it is skipped."""
     try:
         with path.open("rb") as file:
             head = file.read(_HEAD_NBYTES).replace(b"\0", b"").decode(errors="replace")
@@ -52,7 +52,7 @@ def dissent_in_file(path: Path) -> str | None:
 
 
 def dissent_in(rows: Sequence[Row]) -> str | None:
-    """Return where a table does not plainly record consent; None if it has no such cell."""
+    """Describe the first cell of a consent column that does not plainly give consent; None if there is none."""
     first_line, header = max(_top(rows), key=_rank_as_header, default=(0, ()))
     below = [
         (line, cells) for line, cells in rows if line > first_line and any(map(plain_cell, cells)) and cells != header
@@ -71,14 +71,14 @@ def _top(rows: Sequence[Row]) -> list[Row]:
 
 
 def _rank_as_header(row: Row) -> tuple[int, ...]:
-    """Prefer a row that names patients or cases, and then an early and a wide one."""
+    """Return the sort key for finding a header: a row that names patients or cases, then an early and wide one."""
     line, cells = row
     has_names = any(name_index.has_role(cell, role) for cell in cells for role in _ROLES)
     return has_names, -line, len(cells)
 
 
 def _answer_of_consent(heading: str) -> re.Pattern[str] | None:
-    """Return what a patient who takes part has in a column; None if that is not about consent."""
+    """Return the pattern of the cells that give consent under a heading; None if it is not about consent."""
     if _REFUSAL.search(heading):
         return _NO
     if _AGREEMENT.search(heading):

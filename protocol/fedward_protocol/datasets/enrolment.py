@@ -29,8 +29,8 @@ class CohortFolder:
     """The files about the cohort of one data set.
 
     Attributes:
-        data: has the path of the data set's folder.
-        key: of the pseudonyms.
+        data: the file that holds the path of the data set's folder.
+        key: the file that holds the key of the pseudonyms.
         fixed: the cohort as the gateway has it; the agent writes it.
         found: the cohort as the program last found it.
         erased: the pseudonyms of the departed patients whose copies the agent has erased.
@@ -46,12 +46,12 @@ class CohortFolder:
 
     @classmethod
     def of_trainer(cls, state: Path) -> CohortFolder:
-        """Return the one in a trainer's state folder."""
+        """Return the cohort folder in a trainer's state folder."""
         return cls(state.absolute() / "cohort")
 
     @classmethod
     def of_dataset(cls, root: Path) -> CohortFolder | None:
-        """Return the one that the environment names for a data set."""
+        """Return the cohort folder that FEDWARD_COHORTS names for a data set, if any."""
         folders = (cls(Path(path)) for path in os.environ.get(VARIABLE, "").split(os.pathsep) if path)
         wanted = os.fsencode(root.resolve())
         return next((each for each in folders if each.data.exists() and each.data.read_bytes() == wanted), None)
@@ -62,17 +62,17 @@ class CohortFolder:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A case that is in the data now.
+    """A case that the data set has now, which may or may not be a member of the job's cohort.
 
     Attributes:
-        part: where a new cohort would have it.
-        is_usable: it was read, and can be used.
-        image: changes when its scans change; empty if that cannot be known.
-        label: likewise.
-        aliases: other names by which an opt-out can mean it.
-        files: likewise.
-        former_name: its name in the cohort of a program that ran with a release up to 0.5.
-        is_listed_for_test: The hospital has listed the patient for the test.
+        part: the split that a new cohort would give the case.
+        is_usable: the case was read, and can be used.
+        image: a fingerprint that changes when the scans change; empty if that cannot be known.
+        label: a fingerprint that changes when the labels change; empty if that cannot be known.
+        aliases: other names of the case or its patient, which an opt-out can use.
+        files: the case's files, whose names an opt-out can use too.
+        former_name: the case's name in the cohort of a program that ran with a release up to 0.5.
+        is_listed_for_test: the hospital has listed the patient for the test.
     """
 
     name: str
@@ -87,7 +87,7 @@ class Candidate:
     is_listed_for_test: bool = False
 
     def named(self, root: Path) -> Named:
-        """Return its names in the data set with this folder."""
+        """Return the names that opt-outs are matched with. Paths are relative to `root`."""
         files = [Path(os.path.relpath(path, root)).as_posix() for path in self.files]
         return Named([self.name, *filter(None, self.aliases)], [self.patient], files)
 
@@ -118,7 +118,7 @@ class Enrolment:
         self._draft: list[Member] = []  # a program may divide several lists before its cohort is fixed
 
     def wanted(self, candidates: Sequence[Candidate]) -> list[bool]:
-        """Return which cases are to be read: none of a patient who left or is held back, and none that came later."""
+        """Return for each case whether to read it: not if an opt-out excludes it, or the fixed cohort lacks it."""
         self._match_opt_outs(candidates)
         cohort = self._fixed()
         allowed = [not is_excluded for is_excluded in self._excluded(candidates)]
@@ -136,7 +136,7 @@ class Enrolment:
         return sum((self._pseudonym(each.name), self._pseudonym(each.patient)) in known for each in candidates)
 
     def lines_without_patient(self, matches: Matches) -> list[Line]:
-        """Return the lines that fit no case, and no member whose files have been deleted."""
+        """Return the opt-out lines that fit no case, and no member whose files have been deleted."""
         known = {mark for member in self._fixed().members for mark in (member.case, member.patient)}
         return [each.line for each in matches.verdicts if each.fits_no_case and known.isdisjoint(self._deleted(each))]
 
@@ -187,7 +187,7 @@ class Enrolment:
         self.matches = match_lines(self._opt_outs.lines, (each.named(self._root) for each in candidates))
 
     def _excluded(self, candidates: Sequence[Candidate]) -> list[bool]:
-        """A patient stays out with all cases, even if a line names only one of them."""
+        """Return for each case whether an opt-out excludes its patient, even by naming another of their cases."""
         patients = self.matches.excluded
         return [each.patient in patients for each in candidates]
 
@@ -243,7 +243,7 @@ class Enrolment:
         return self._pseudonym(case.label and f"{case.name}\0{case.label}")
 
     def _part_after(self, member: Member, earlier: Part | None) -> Part:
-        """Return a member's part if the model that the job starts from had its patient in the `earlier` one."""
+        """Return a member's split in a continued job, given the split that its patient had in the `earlier` jobs."""
         if earlier is None or member.part == "unused":
             return member.part
         if self._is_external:

@@ -1,4 +1,4 @@
-"""What the erasure of a patient has in common at trainer, gateway and command line: whom it means, and a copy."""
+"""The types that trainer, gateway and command line share for erasing a patient's data."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from fedward_protocol.kept_models import LABELS, LABELS_PAGE
 from fedward_protocol.spreadsheets import copied_csv
 
 LABEL_FILES = (LABELS_PAGE, LABELS)
-"""The check of labels has names and pictures in these, and in its folder. They are deleted whole."""
+"""The files of the label check that hold names and pictures. They and its folder are deleted whole."""
 LABEL_FOLDER = "label-check"
 
 
@@ -64,15 +64,15 @@ class Selection:
     """The patients who are erased from the files of one job.
 
     Args:
-        key: of the pseudonyms.
-        cohort: the job's; it has no members if the job's program divides the cases itself.
-        pseudonyms: of the patients, or of one case of each.
+        key: the key of the pseudonyms.
+        cohort: the job's cohort; it has no members if the job's program divides the cases itself.
+        pseudonyms: the pseudonyms of the patients, or of one case of each.
         suspects_strangers: a program may score its cases under other names than the cohort has. Such scores then count
             as those of any selected patient who was held out.
 
     Attributes:
-        patients: the pseudonyms of those who are in the cohort.
-        parts: for which the job has used them.
+        patients: the pseudonyms of the selected patients who are in the cohort.
+        parts: the splits in which the job has used these patients.
     """
 
     def __init__(
@@ -101,7 +101,10 @@ class Selection:
         return self._has_strangers or not self._pseudonyms.isdisjoint((of_case, of_patient))
 
     def remove_from_table(self, table: bytes) -> bytes | None:
-        """Return a table of single cases without their rows; None if it has none. What is no such table is emptied."""
+        """Return a CSV table of cases without the selected patients' rows; None if nothing changes.
+
+        A malformed table is emptied.
+        """
         text = table.decode("utf-8-sig", errors="replace")
         try:
             header, *rows = filter(None, csv.reader(io.StringIO(text, newline="")))

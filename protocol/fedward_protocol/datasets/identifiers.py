@@ -7,7 +7,10 @@ import unicodedata
 from functools import lru_cache
 
 _LONG_NUMBER = 6
-"""In digits. Shorter ones are often a centre and a running number, which only their separator tells apart."""
+"""The fewest digits of a number whose separators are ignored.
+
+A shorter one is often a centre and a running number, which only the separator tells apart.
+"""
 
 
 def caseless(identifier: str) -> str:

@@ -24,9 +24,9 @@ REPORT_PARTS = 3
 # Not arguments, because earlier images refuse those that they lack. Without them the report is what earlier operators
 # read: an `Inspection` alone.
 MIN_CASES_VARIABLE = "FEDWARD_INSPECTION_MIN_CASES"
-"""Requests warnings; its value is the policy's minCases."""
+"""The environment variable that requests warnings from an inspection. Its value is the policy's minCases."""
 PARTS_VARIABLE = "FEDWARD_INSPECTION_PARTS"
-"""Requests statistics too; its value is the folder for the parts of the report after the first."""
+"""The environment variable that requests statistics too. It names the folder for the report's later parts."""
 
 LONGEST_OPT_OUT_MESSAGE = 1000
 
@@ -79,7 +79,7 @@ class Inspection(BaseModel):
     obstacle: Obstacle | None = None
 
     def write(self) -> str:
-        """Write it as JSON of at most `LONGEST_REPORT` bytes."""
+        """Return the inspection as JSON of at most `LONGEST_REPORT` bytes."""
         return self.model_dump_json(exclude_none=True)
 
     @classmethod
@@ -116,9 +116,9 @@ class Report:
     """An inspection with its warnings and statistics. Each has a line, so that a report that is cut keeps the first.
 
     Attributes:
-        patients: of the usable cases.
+        patients: the number of patients with usable cases.
         small_groups: the warnings and problems that fewer patients than minCases have, or lack.
-        opt_outs: None from an image before 0.4.
+        opt_outs: how the opt-outs fit the cases; None from a trainer image before 0.4.
     """
 
     inspection: Inspection
@@ -129,7 +129,7 @@ class Report:
     opt_outs: OptOutCheck | None = None
 
     def parts(self) -> list[str]:
-        """Write it as at most `REPORT_PARTS` termination messages; statistics that do not fit are left out."""
+        """Return the report as at most `REPORT_PARTS` termination messages, without statistics that do not fit."""
         text = f"{self.inspection.write()}\n{json.dumps(dict(self.warnings))}\n"
         packed = pack_statistics(self.statistics) if self.statistics else ""
         # Last, because operators of 0.2 read three lines.

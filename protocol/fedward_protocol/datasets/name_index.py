@@ -37,7 +37,7 @@ class Named:
     """The names of one case.
 
     Attributes:
-        files: relative to the data set's folder, with forward slashes.
+        files: the case's paths, relative to the data set's folder, with forward slashes.
     """
 
     names: Sequence[str]
@@ -49,7 +49,7 @@ class NameIndex:
     """Finds the cases that a cell means: by name, by a file with or without its folders and ending, or by a folder.
 
     Args:
-        cases: every result is a set of positions among these.
+        cases: the cases to search. Every result is a set of positions among them.
         stem_of: removes the ending from a file's name or path.
     """
 
@@ -109,6 +109,6 @@ def _path_in(cell: str) -> str:
 
 
 def _ends(path: str) -> list[str]:
-    """Return a/b/c, b/c and c."""
+    """Return the trailing parts of a path: a/b/c gives a/b/c, b/c and c."""
     parts = path.split("/")
     return ["/".join(parts[start:]) for start in range(len(parts))]

@@ -8,14 +8,14 @@ from pathlib import Path, PurePath
 
 FILE = "opt-out.txt"
 OPT_OUT = re.compile(r"opt(ed|ing)?[\W_]*out(?!put|come|lier|line|er)s?", re.IGNORECASE)
-"""Anywhere in the name of a file or of its folders."""
+"""Matches the words that mark a list of opt-outs, anywhere in the name of a file or of its folders."""
 SIMILAR = re.compile(
     r"withdrawn|withdrawal(?![\W_]*time)|objection|(?<![a-z])objected|dissent"
     r"|consents?[\W_]*(withdr|revo)|(withdr|revo)[a-z]*[\W_]*consent|(?<![a-z])no[\W_]*consent"
     r"|widerspr(uch|üche|u\u0308che|ueche)|widerruf",
     re.IGNORECASE,
 )
-"""In the name of a text or a document. It may also be about something else, so it is never read."""
+"""Matches file names that only suggest opt-outs, such as withdrawn.csv. Such a file stops the site unread."""
 
 TEXTS = (".txt", ".text", ".csv", ".tsv", ".lst", ".list")
 DOCUMENTS = (
@@ -23,14 +23,14 @@ DOCUMENTS = (
     *(".json", ".jsonl", ".xml", ".yaml", ".yml", ".htm", ".html", ".md", ".eml", ".msg", ".zip"),
 )
 _OF_TOOLS = re.compile(r"(~\$|\.~lock\.|\._|\.#).*|\..*\.sw[a-p]|.*~|#.*#|.*:Zone\.Identifier|Thumbs\.db|\.DS_Store")
-"""What editors and operating systems put beside a file."""
+"""Matches the lock, backup and metadata files of editors and operating systems."""
 
 
 def may_be_opt_out_list(path: str | PurePath) -> bool:
     """Return whether a file is read as a list of opt-outs, or stops the site because it may be one.
 
     Args:
-        path: relative to the data set's folder. A name alone misses the files in a folder such as `opt-outs`.
+        path: the file's path in the data set. A name alone misses the files in a folder such as `opt-outs`.
     """
     *folders, name = os.fspath(path).split(os.sep)  # noqa: PTH206 - called for every file
     is_similar = name.lower().endswith((*TEXTS, *DOCUMENTS)) and SIMILAR.search(name)
@@ -38,12 +38,12 @@ def may_be_opt_out_list(path: str | PurePath) -> bool:
 
 
 def find_lists(root: Path, *, is_deep: bool = True, endings: tuple[str, ...] = ()) -> list[Path]:
-    """Return the files that may be lists, relative to the data set's folder. Hidden folders are not searched.
+    """Return the files that may list opt-outs, relative to the data set's folder. Hidden folders are skipped.
 
     Args:
         root: the data set's folder.
         is_deep: also search its sub-folders. One that cannot be opened is skipped, as its cases are.
-        endings: also return the files with these, whatever their names.
+        endings: also return the files with these endings, whatever their names.
 
     Raises:
         OSError: the folder itself cannot be opened.

@@ -25,11 +25,11 @@ _DATE = re.compile(r"(?<![\w.-])(\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](\d\d|\d{4}))
 _SEPARATOR = re.compile(r"[\W_]+")
 _LOOKALIKES = str.maketrans("oil", "011")
 _FEW_PATIENTS = 10
-"""A part of a name that more patients share is the name of a study or a centre."""
+"""The most patients that a part of a name can hold back. A part that more share names a study or a centre."""
 
 
 class Doubt(Enum):
-    """Why a person has to look at a line."""
+    """Why a person has to look at a line of the opt-outs."""
 
     NOBODY = auto()
     NEARLY = auto()
@@ -61,7 +61,7 @@ _EXPLANATIONS = {
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What one line means: the patient who leaves, if that is certain, and those who are held back."""
+    """What one opt-out line means: the patient who leaves, if that is certain, and those who are held back."""
 
     line: Line
     leaving: str | None = None
@@ -70,13 +70,13 @@ class Verdict:
 
     @property
     def fits_no_case(self) -> bool:
-        """Whether it may mean a patient whose files have been deleted."""
+        """Whether the line fits no case exactly, and so may mean a patient whose files have been deleted."""
         return self.doubt in (Doubt.NOBODY, Doubt.NEARLY)
 
 
 @dataclass(frozen=True, slots=True)
 class Objection:
-    """The lines with one kind of doubt. Only `held` has names."""
+    """The opt-out lines with one kind of doubt, and the patients whom they hold back. Its texts name no patient."""
 
     doubt: Doubt
     lines: tuple[Line, ...]
@@ -122,7 +122,7 @@ class Matches:
 
 
 def match_lines(lines: Sequence[Line], cases: Iterable[Named]) -> Matches:
-    """Find the patients that lines mean. A case's first name for its patient is the one in the result."""
+    """Match opt-out lines with cases. The result names each patient by the first entry of `Named.patients`."""
     if not lines:
         return Matches()
     patients = _Patients(list(cases))
@@ -174,7 +174,10 @@ class _Patients:
         return bool(self._index.find_patient(name))
 
     def fitting(self, name: str, role: re.Pattern[str] | None = None) -> set[str]:
-        """Return the patients who have this name, or a case, file or folder with it. A column's role comes first."""
+        """Return the patients who have this name, or a case, file or folder with it.
+
+        If the name's column has a `role`, matches of that kind take precedence.
+        """
         as_patient = self._patients_of(self._index.find_patient(name))
         as_case = self._unless_everybody(self._patients_of(self._index.find(name)))
         if role in (name_index.CASE, name_index.FILE):
@@ -189,7 +192,7 @@ class _Patients:
         return _look_up(self._by_spelling, name)
 
     def numbered(self, name: str) -> set[str]:
-        """Return the patients with a name's number, unless both have letters, such as P17 and Q17."""
+        """Return the patients with the same number as `name`: 17 fits P17, but Q17 does not."""
         numbers = re.findall(r"\d+", name)
         found = self._by_number.get(loose(numbers[0]), set()) if len(numbers) == 1 else set()
         is_bare = any(word.isdecimal() for word in name.split())
@@ -204,7 +207,7 @@ class _Patients:
         return {patient for found in fits if len(found) == 1 for patient in found}
 
     def near(self, written: str) -> set[str]:
-        """Return the patients that a name may mean which fits nobody exactly."""
+        """Return the patients whose names resemble a name that fits nobody exactly."""
         name = _DATE.sub("", written).strip()
         wholes, parts = self._similar
         spellings = [name, *map(_stem_of, re.split(r"[/\\]", name)[-1:])]
@@ -236,7 +239,7 @@ class _Patients:
         return {self._cases[position].patients[0] for position in positions}
 
     def _unless_everybody(self, patients: set[str]) -> set[str]:
-        """What all patients have in common, such as the folder `images`, names none of them."""
+        """Return the matched patients, or none if all match, as they do for a common folder such as `images`."""
         return set() if 1 < len(patients) == len(self._everybody) else patients
 
 
@@ -254,7 +257,7 @@ def _look_up(index: dict[str, set[str]], name: str) -> set[str]:
 
 
 def _spellings(name: str) -> set[str]:
-    """Return what a name has in common with those that a typist or a spreadsheet may have made of it."""
+    """Return normalised spellings of a name, which it shares with its mistyped or reformatted variants."""
     with_digits = re.sub(r"[oil]+(?=\d)", lambda letters: letters[0].translate(_LOOKALIKES), caseless(name))
     with_umlauts = re.sub(r"([aou])e", r"\1", loose(name))
     return {loose(name), unseparated(name), loose(with_digits), with_umlauts}

@@ -26,18 +26,18 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.spreadsheets import decode_text, plain_cell
 
 SHORT_NUMBER = re.compile(r"\d{1,4}")
-"""More often a count, a slice or a class than a patient."""
+"""Matches a number of up to four digits, which is more often a count, a slice or a class than a patient."""
 
 _ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPECIFIC)
-"""The first of these columns that a header has holds the names."""
+"""The kinds of columns that can hold the names in a list of opt-outs, in order of preference."""
 _DELIMITERS = "\t;|,"
-"""The first of these that a line has separates its cells."""
+"""The characters that can separate a line's cells, in order of preference."""
 _CONSENT = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|consent|einwillig", re.IGNORECASE)
 _YES_OR_NO = re.compile(r"y(es)?|no?|true|false|[01x]|ja|nein|wahr|falsch|", re.IGNORECASE)
 
 
 class UnreadableOptOutsError(RefusedError):
-    """It is not known whom to leave out. The detail quotes neither a line nor a file's whole name."""
+    """The opt-outs cannot be read. The detail quotes neither a line nor a file's whole name."""
 
     def __init__(self, detail: str, remedy: str = "") -> None:
         super().__init__(Reason.DATASET_UNREADABLE, detail, remedy)
@@ -45,15 +45,15 @@ class UnreadableOptOutsError(RefusedError):
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One line of a list.
+    """One line of a list of opt-outs.
 
     Attributes:
         file: the `shown_name` of the list.
-        text: the whole line, which is the name if that has a comma.
-        name: its first cell, or the one in the column that a header gives to the names.
-        others: its other cells; below a header, without the short numbers.
-        role: that of the name's column, if there is a header.
-        is_header: it seems to be one.
+        text: the whole line, which is matched too because a name may contain a comma.
+        name: the first cell, or the cell in the column of names if there is a header.
+        others: the line's other cells; below a header, without the short numbers.
+        role: the heading pattern of the name's column, such as `name_index.PATIENT`, if there is a header.
+        is_header: the line seems to be a header.
     """
 
     file: str
@@ -67,7 +67,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class OptOuts:
-    """The lines of a data set's lists, and the lists' paths in its folder."""
+    """The lines of a data set's opt-out lists, and the lists' paths in its folder."""
 
     lines: tuple[Line, ...] = ()
     files: tuple[Path, ...] = ()

@@ -7,7 +7,10 @@ from collections.abc import Iterable
 
 
 def validation_patients(patients: set[str], usable: set[str], fraction: float, seed: int) -> set[str]:
-    """Return the first `fraction` of the patients: of two or more usable ones at least one, and never all."""
+    """Choose a `fraction` of the patients for validation, by a seeded hash.
+
+    Of two or more usable patients, at least one is chosen, and never all.
+    """
     ranked = _ranked(patients, seed)
     held_out = set(ranked[: round(fraction * len(ranked))])
     if candidates := [patient for patient in ranked if patient in usable]:
@@ -17,7 +20,10 @@ def validation_patients(patients: set[str], usable: set[str], fraction: float, s
 
 
 def reserve_for_test(patients: set[str], usable: set[str], count: int, seed: int) -> set[str]:
-    """Return the last `count` of the patients that would train: at least one usable one, unless it is the only one."""
+    """Choose `count` of the training patients for the test, by a seeded hash.
+
+    Of two or more usable patients, at least one is chosen, and never all.
+    """
     ranked = _ranked(patients, seed)[::-1]
     reserved = set(ranked[:count])
     if candidates := [patient for patient in ranked if patient in usable]:

@@ -8,7 +8,7 @@ def is_small_group(size: int, min_cases: int, *, others: int = 0) -> bool:
 
     Args:
         size: the patients behind the number; cases only where patients are not known. An empty group is not small.
-        min_cases: the policy's.
-        others: the size of its complement, if the total leaves too: "9 of 10 have a tumour" describes the tenth.
+        min_cases: the `minCases` of the hospital's policy.
+        others: the number of other patients, if the total leaves too: "9 of 10 have a tumour" describes the tenth.
     """
     return 0 < size < min_cases or 0 < others < min_cases

@@ -14,7 +14,7 @@ Count = Annotated[int, Field(ge=0, le=10_000_000)]
 PerAxis = Annotated[tuple[Annotated[float, Field(gt=0)], ...], Field(min_length=2, max_length=3)]
 """One number for each `Axis`; two for 2D images."""
 COARSENINGS = (2, 4, 8, 16)
-"""The factors on the spacing within a slice at which a site measures what its masks keep."""
+"""The factors by which a site coarsens the in-plane spacing to measure the Dice that its masks keep."""
 
 
 class ChannelStatistics(Frozen):
