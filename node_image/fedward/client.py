@@ -184,7 +184,7 @@ class Federation:
         self._socket.sendall(json.dumps(message).encode() + b"\n")
 
     def _receive(self, timeout: float | None = None) -> dict[str, Any] | None:
-        """Return the next message; None after `timeout` seconds, or once the agent has gone."""
+        """Return the agent's next message; None after `timeout` seconds, or once the agent has disconnected."""
         while b"\n" not in self._received:
             if not select.select([self._socket], [], [], timeout)[0]:
                 return None

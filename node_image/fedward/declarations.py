@@ -12,7 +12,7 @@ from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.opt_out_matching import Matches
 
 _MOST_FILES = 32
-"""A longer list holds a case's values, not its files."""
+"""The longest list in a program's case that is searched for paths. A longer list holds values, not files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,8 +21,8 @@ class Declared:
 
     Attributes:
         has_patient: The patient is declared, and is not just the case's name.
-        part: Its part in the hospital's own split, or None if the job draws it.
-        is_excluded: It is set aside, or an opt-out keeps its patient out.
+        part: The case's part in the hospital's own split, or None if the job draws it.
+        is_excluded: The case is set aside, or an opt-out excludes its patient.
     """
 
     name: str
@@ -71,7 +71,7 @@ class Declarations:
 
 
 def paths_in(case: object) -> Iterator[str]:
-    """Yield the texts and paths that a case is, or holds as MONAI's dictionaries do."""
+    """Yield the strings and paths in a program's case, which may be a path, a list or a MONAI dictionary."""
     if isinstance(case, Mapping):
         case = list(case.values())
     if isinstance(case, str | os.PathLike):
@@ -82,7 +82,7 @@ def paths_in(case: object) -> Iterator[str]:
 
 
 def _index(pairs: Iterable[tuple[str, Declared]]) -> dict[str, Declared]:
-    """Return the cases by their keys. A key that several patients share, such as a class's folder, means nobody."""
+    """Index cases by key, and omit the keys that several patients share, such as the folder of a class."""
     by_key: dict[str, list[Declared]] = defaultdict(list)
     for key, case in pairs:
         by_key[key].append(case)
@@ -90,7 +90,10 @@ def _index(pairs: Iterable[tuple[str, Declared]]) -> dict[str, Declared]:
 
 
 def _strictest(cases: Sequence[Declared]) -> Declared:
-    """Combine the cases that a program does not tell apart, or uses as one, such as a pair of scans to register."""
+    """Merge the declarations of cases that a program uses as one, such as a pair of scans to register.
+
+    The result is excluded if any case is, and unused if their parts differ.
+    """
     first = min(cases, key=lambda case: case.name)
     has_one_part = all(case.part == first.part for case in cases)
     is_excluded = any(case.is_excluded for case in cases)

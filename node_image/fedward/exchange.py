@@ -19,7 +19,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile, Values, read_tensors, write_tensors
 
 UNCHANGED = "unchanged-"
-"""With a round's number, the name of an empty file in the state folder; `fedward run` reports these rounds."""
+"""The prefix of the empty files that mark rounds in which no weight changed, for `fedward run` to report."""
 UNCHANGED_REMEDY = "train whenever task.trains is true, after task.load(), and submit that same model"
 NOT_LOADED = "not-loaded"
 """The name of an empty file in the state folder of a program that has answered a task without its weights."""
@@ -34,7 +34,7 @@ class DivergedError(RefusedError):
 
 
 class _Flattened:
-    """Tensors in memory; a `BlockSource`."""
+    """A `BlockSource` that reads from flattened tensors in memory."""
 
     def __init__(self, tensors: Arrays) -> None:
         self._values = {name: np.ravel(values) for name, values in tensors.items()}
@@ -129,7 +129,7 @@ class Exchange:
         return self._write_update(shared, before, **self._update_format)
 
     def _write_update(self, after: Arrays, before: TensorFile, *, encoding: Encoding, packs: bool) -> FileDigest:
-        """Write the difference without syncing it; the agent decides whether it must survive a power cut."""
+        """Write `after` minus `before` as an update. The agent decides whether the file is synced to disk."""
         try:
             with refusing_when_full(), self._output.open("wb") as file:
                 return write_update(file, Difference(_Flattened(after), before), before.layout, encoding, packs=packs)
@@ -145,7 +145,7 @@ class Exchange:
         (self._job.state / f"{UNCHANGED}{self.round}").touch()
 
     def _check_frozen(self, trained: Arrays, received: Arrays) -> None:
-        """Refuse a change that would be dropped without notice."""
+        """Refuse changes to tensors outside `model.trainable`, which would be dropped without notice."""
         trainable = self._job.plan["model"].get("trainable", ["*"])
         for name, values in received.items():
             may_change = self._stays_local(name) or any(fnmatchcase(name, pattern) for pattern in trainable)
@@ -157,7 +157,7 @@ class Exchange:
         return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])
 
     def _delete_old_local(self) -> None:
-        """Keep the values that this round started from, in case it is repeated, and those of the best model."""
+        """Delete old files of `model.local` tensors, except for this round's start and for the best model."""
         earlier = self._local_files()
         of_best = max((each for each in earlier if each <= self._local_file(self._best_round)), default=None)
         for old in earlier[:-1]:
@@ -165,7 +165,7 @@ class Exchange:
                 old.unlink()
 
     def _read_local(self) -> Arrays:
-        """Return this site's latest own tensors; none before it has trained."""
+        """Return this site's latest values of the `model.local` tensors; none before it has trained."""
         latest = max(self._local_files(), default=None)
         if latest is not None and latest >= self._local_file(self._contributed_round):
             return read_tensors(latest)

@@ -40,7 +40,7 @@ def is_available() -> bool:
 
 
 def serve(address: Path, modules: list[str]) -> list[str]:
-    """Fork a process for each request; returns only in those, with the arguments of the program to run.
+    """Fork a process for each request. Only the forks return, with the arguments of the program to run.
 
     Requests can be made once `address` exists, and wait for the imports. The programs end when the server does.
     """
@@ -92,7 +92,7 @@ def _listen(address: Path) -> socket.socket:
 
 
 class _Program:
-    """A program that runs, and the client that stands for it. No dataclass, whose import would slow each client."""
+    """A running program and the socket of its client. Importing `dataclasses` would slow down each client."""
 
     def __init__(self, process: int, client: socket.socket) -> None:
         self.process = process
@@ -100,7 +100,7 @@ class _Program:
         self.has_client = True
 
     def take_signal(self) -> None:
-        """Pass a signal on; a client that has gone takes its program with it."""
+        """Forward a signal from the client to the program, or kill the program if the client has disconnected."""
         received = _receive(self.client, 1)
         self.has_client = bool(received)
         with contextlib.suppress(ProcessLookupError):
@@ -157,7 +157,7 @@ def _end_with_client(lifeline: int) -> None:
 
 
 def _take_over(request: dict[str, Any], files: list[int]) -> list[str]:
-    """Make this fork what a new interpreter in the client's place would be; return the arguments."""
+    """Give this fork the client's streams, folder and environment, and return the program's arguments."""
     for number, file in enumerate(files):
         os.dup2(file, number)
         os.close(file)
@@ -193,7 +193,7 @@ def start(address: str, arguments: list[str]) -> int:
 
 
 def _request(client: socket.socket, address: str, arguments: list[str]) -> bool:
-    """Return whether a server has taken the request."""
+    """Ask the fork server to run a program, and return whether it has accepted."""
     request = {"arguments": arguments, "environment": dict(os.environ), "folder": str(Path.cwd())}
     lifeline, _ = os.pipe()  # the other end stays open for as long as this process lives
     try:
@@ -208,7 +208,7 @@ def _request(client: socket.socket, address: str, arguments: list[str]) -> bool:
 
 
 def _stand_in(arguments: list[str]) -> None:
-    """Run a program through the server, and end as it has ended."""
+    """Run a program through the fork server, and exit with the program's exit code or signal."""
     if arguments[0] == "--socket":
         _, address, *arguments = arguments
     else:

@@ -58,12 +58,12 @@ def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarati
 
 
 def are_positions(patients: Sequence[str]) -> bool:
-    """Return whether a program only counts its cases. Its number 10 then need not be the hospital's 10.png."""
+    """Return whether the patients are just 0, 1, 2 and so on. Number 10 then need not be the hospital's 10.png."""
     return all(name == str(position) for position, name in enumerate(patients))
 
 
 def groups_of(cases: Sequence[GivenCase]) -> list[str]:
-    """Name for each case the group that stays in one part, because the hospital or the program joins its cases."""
+    """Return each case's group. Cases share a group if the hospital or the program gives them one patient."""
     neighbours: dict[tuple[str, str], set[tuple[str, str]]] = defaultdict(set)
     for case in cases:
         links = {("program", case.own.patient)} | ({("hospital", case.declared.patient)} if case.declared else set())
@@ -99,7 +99,7 @@ def _candidate(files: Sequence[Path], patient: str, data: Path) -> Candidate:
 
 
 def _names_in(path: Path) -> Iterator[str]:
-    """Yield what a hospital may call a case: it does not know how a program names its patients.
+    """Yield the parts of a path by which a hospital's opt-out may name the case or its patient.
 
     For P17/P17_visit2_0000.nii.gz these include P17 and P17_visit2. A short number is left out, because it more often
     stands for a slice or a class than for a patient.

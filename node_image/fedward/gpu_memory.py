@@ -29,6 +29,6 @@ def is_gpu_out_of_memory(error: BaseException | None) -> bool:
 
 
 def gpu_out_of_memory() -> RefusedError:
-    """Return the reason and remedy that a site reports for it."""
+    """Return the error that a site reports when its GPU has run out of memory."""
     detail = "lower model.auto.memory to the size of the smallest card, or reduce the batch size or the patch"
     return RefusedError(Reason.GPU_OUT_OF_MEMORY, detail)

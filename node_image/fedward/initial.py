@@ -19,14 +19,14 @@ from fedward_protocol.tasks import built_in_task
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, has_covariance
 
 OUTPUT_TENSORS = "output_tensors"
-"""A model's attribute with the tensors that depend on its outputs, and for each whether only its rows do.
+"""The name of a model's attribute that maps each output tensor to whether only its rows depend on the outputs.
 
 Shapes do not show these tensors if `model.initial` has other outputs, but equally many.
 """
 _COPY = "from the job that trained it, copy"
 _NEW_LOGIT_GAP = 3
 _MOST_LEFT_OUT = 0.25
-"""Share of a model's values in its input and output layers. Weights that differ in more are of another network."""
+"""The largest share of a model's values that may be in tensors whose shape differs from `model.initial`."""
 
 
 def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]:
@@ -77,7 +77,10 @@ def describe_left_out(names: Sequence[str]) -> str:
 
 
 def _take_profiles(own: Arrays, found: Arrays, *, is_trained: bool) -> Arrays:
-    """Remove the profiles from both, and return those to load. A job that trains describes its own patients anew."""
+    """Remove the profile tensors from `own` and `found`, and return the profiles to load.
+
+    Only a job that does not train keeps the profiles of the earlier model.
+    """
     profiles = {name: own.pop(name) for name in PROFILES if name in own}
     if has_covariance(found):  # every site of this job would receive it
         del found[SCAN_PROFILE]
@@ -137,7 +140,7 @@ def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Map
 
 
 def _check_trained(left_out: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> None:
-    """Refuse new values that no training would replace."""
+    """Refuse a job that would never train the tensors that were `left_out` of `model.initial`."""
     settings = plans.Model.model_validate(plan["model"])
     for name in left_out:
         if not plan["rounds"]["count"]:

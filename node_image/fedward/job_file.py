@@ -1,4 +1,4 @@
-"""What a training program is started with."""
+"""The job file, which gives a training program its plan, its site and its folders."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ def plain_name(name: str) -> str:
 
 
 def named_like(own: Mapping[str, T], names: Iterable[str]) -> dict[str, T]:
-    """Return a model's tensors under the federation's names, which differ if other parts were compiled then."""
+    """Rename a model's tensors to the federation's `names`, which can differ by the prefixes of torch.compile."""
     spellings = {plain_name(name): name for name in names}
     renamed = {spellings.get(plain_name(name), name): each for name, each in own.items()}
     return renamed if len(renamed) == len(own) else dict(own)
@@ -60,7 +60,7 @@ def arrays_of(model: Model) -> Arrays:
 
 
 def tied_names(model: Model, names: Iterable[str] = ()) -> dict[str, str]:
-    """Map each further name of a tensor to its last name, whose values it has after loading."""
+    """Map each other name of a tied tensor to its last name, whose values the tensor has after loading."""
     memories: dict[str, object] = {}
     for name, each in named_like(_tensors(model), names).items():
         if not hasattr(each, "data_ptr"):

@@ -16,7 +16,7 @@ from pathlib import Path
 from fedward import job_file
 
 PREPARED = "prepared"
-"""File in the program's state with a whole percentage."""
+"""The name of the file in the program's state folder that holds the percentage of prepared cases."""
 
 _LINE_EVERY_S = 60.0
 
@@ -56,7 +56,7 @@ def _write(state: Path, percent: int) -> None:
 
 
 def prepared_share(state: Path) -> float | None:
-    """Return the share that the program with this state has reported, 0 to 1; None if there is none."""
+    """Return the share of prepared cases, 0 to 1, from a program's state folder; None if none was reported."""
     try:
         return int((state / PREPARED).read_text()) / 100
     except (OSError, ValueError):

@@ -21,7 +21,7 @@ from fedward_protocol.scores.estimates.roc import pooled_auc
 
 @dataclass(frozen=True)
 class CaseScores:
-    """One evaluation. Each list but `classes` has an entry for each case; the five after `values` are a classifier's.
+    """The scores of one evaluation, case by case. Only a classifier has `probabilities`, `labels` and `classes`.
 
     The trainer agent sets `decisions` and `thresholds` for the built-in task, by class: whether it is predicted for
     each case, and from which probability, or None if it must be the most probable. In a built-in task's test,
@@ -153,7 +153,7 @@ def classification(
 
 
 def _accuracy(single: CaseScores) -> list[float]:
-    """Return 1 for each case whose known labels are all predicted, else 0; NaN without any."""
+    """Return 1 for each case whose known labels are all predicted, else 0; NaN if no label is known."""
     correct = np.full(len(single.cases), np.nan)
     for each in single.predictions().values():
         correct[each.patients] = np.fmin(correct[each.patients], each.is_predicted == each.is_positive)
@@ -176,7 +176,7 @@ def _case_scores(values: Mapping[str, Any], cases: Iterable[Any], patients: Iter
 
 
 def _numbers(values: Any, what: str) -> Any:
-    """Convert an array, a tensor on any device, or a list of those."""
+    """Convert an array, a tensor on any device, or a list of those to a float64 array."""
     try:
         rows = values.tolist() if hasattr(values, "tolist") else values
         return np.array([each.tolist() if hasattr(each, "tolist") else each for each in rows], np.float64)

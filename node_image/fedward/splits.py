@@ -53,7 +53,7 @@ def identifiers(values: Iterable[Any], what: str) -> list[str]:
     """Return names of cases or patients as text.
 
     Raises:
-        RefusedError: one is missing, or of a type whose text may differ after a restart.
+        RefusedError: a name is missing, or has a type whose text may differ after a restart.
     """
     plain = [each.tolist() if hasattr(each, "tolist") else each for each in values]
     if isinstance(values, str) or not all(isinstance(each, str | int | os.PathLike) and each != "" for each in plain):
@@ -92,7 +92,7 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     """Apply the hospital's declarations and the job's cohort to the cases that a program has found.
 
     Args:
-        cases: anything. Those that name a file of the hospital's cases get that case's declarations.
+        cases: objects of any type. One that names a file of a hospital's case gets that case's declarations.
         patients: the program's name for each case's patient; None if every case has files and no such name.
         job: the site's part in the job.
         proposed: the program's own split. It is kept unless the hospital has one, or it divides a patient.
@@ -209,7 +209,7 @@ def _by_part(groups: Sequence[str], parts: Sequence[Part | None]) -> dict[Part |
 def _parts_of_groups(
     declared: dict[Part | None, set[str]], proposed: dict[Part | None, set[str]], usable: set[str], job: Job
 ) -> dict[str, Part]:
-    """Place the patients. Those who are not `usable` keep their rank, so that nobody else moves."""
+    """Return the part of each patient group. Unusable groups stay in the draw, so that no other group moves."""
     data = job.plan["data"]
     seed = job.plan["seed"]
     validation = declared["validation"]

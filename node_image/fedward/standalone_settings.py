@@ -15,7 +15,7 @@ from fedward_protocol.plan import MOST_ROUNDS, Plan
 DATA = "FEDWARD_DATA"
 ROUNDS = "FEDWARD_ROUNDS"
 RUN = "FEDWARD_RUN"
-"""The folder of a run, whose plan and initial weights are used."""
+"""The environment variable that names a run's folder, whose plan and initial weights are used."""
 
 
 def job_fields() -> dict[str, Any]:

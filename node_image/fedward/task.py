@@ -243,7 +243,7 @@ class Task:
         return weight / 2 * self._exchange.squared_distance(model)
 
     def _check_samples(self, samples: int) -> None:
-        """Refuse a number that the hub would refuse."""
+        """Refuse a number of samples that is below 1, or above the announced number of training cases."""
         if samples < 1:
             raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
         is_too_many = int(samples) > self._federation._announced_cases > 0
@@ -269,7 +269,10 @@ class Task:
         self._stage, self._since = stage, now
 
     def _of_the_right_split(self, metrics: Mapping[str, Metric]) -> Mapping[str, Metric]:
-        """Return the metrics unless they are of other cases than the task's. A faulty test does not cost the model."""
+        """Return the metrics if they are of the task's split.
+
+        A test on other cases is dropped with a warning, so that the job still delivers its model.
+        """
         patients = set(metrics.single.patients) if isinstance(metrics, Scores) else set()
         if not self.tests and patients & self._federation._test_patients:
             detail = "the validation scores include test patients; score those only if task.tests"

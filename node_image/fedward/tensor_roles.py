@@ -16,7 +16,7 @@ VARIABLE = "FEDWARD_TENSOR_ROLES"
 
 
 def write_roles(model: Model, left_out: Sequence[str] = ()) -> None:
-    """Write the names of parameters without gradients, and all names of a tensor but its first, if that is wanted.
+    """Write the names of frozen and tied tensors to the file in FEDWARD_TENSOR_ROLES, if that is set.
 
     `left_out` are the tensors that were not taken from `model.initial`.
     """

@@ -62,7 +62,7 @@ def without_wrapper(weights: dict[str, Values], names: Collection[str]) -> dict[
 
 
 def _is_pytorch(path: Path) -> bool:
-    """Recognise a zip archive or a pickle by content: the file has lost its name on the way here."""
+    """Return whether a file is a zip archive or a pickle, by its content, because its original name is lost."""
     with path.open("rb") as file:
         start = file.read(9)
     is_safetensors = start[8:] == b"{"

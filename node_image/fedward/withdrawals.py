@@ -20,7 +20,7 @@ _WORKBOOK = ".xlsx"
 
 
 def match_withdrawals(cases: Sequence[GivenCase], declarations: Declarations) -> Matches:
-    """Return the verdicts on the opt-outs, by the hospital's names and by the program's, for the cohort's patients."""
+    """Match the opt-outs with the hospital's and the program's names. The result uses the cohort's names."""
     root = declarations.root
     of_program: dict[str, set[str]] = defaultdict(set)
     of_hospital: dict[str, set[str]] = defaultdict(set)
@@ -47,8 +47,8 @@ def check_enforced(cases: Sequence[GivenCase], declarations: Declarations, unset
 
     Args:
         cases: the program's cases.
-        declarations: the hospital's.
-        unsettled: the lines that fit no case, and no member who has left the job's cohort.
+        declarations: the hospital's declared cases and opt-outs.
+        unsettled: the opt-out lines that fit no case, and no member who has left the job's cohort.
 
     Raises:
         RefusedError: DATASET_UNREADABLE.
@@ -101,7 +101,7 @@ def _renamed(verdict: Verdict, names: Mapping[str, set[str]]) -> Iterator[Verdic
 
 
 def _named_in_tables(lines: set[Line], root: Path) -> set[Line]:
-    """Return the lines whose name occurs in a file that may assign scans to patients. A workbook may hold any."""
+    """Return the opt-out lines whose name occurs in a table or JSON file; all lines if there is a workbook."""
     found: set[Line] = set()
     for path in find_lists(root, endings=(*TABLES, ".json", _WORKBOOK)) if lines else ():
         if may_be_opt_out_list(path):

@@ -1,4 +1,4 @@
-"""The folder in which a training program runs, and what it uses there that is not part of its job."""
+"""Choose a training program's working folder, and list the imported modules that its job does not include."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def note_left_behind(job: Job) -> None:
 
 
 def _may_read(folder: Path, script: dict[str, Any]) -> bool:
-    """Return whether a program refers to the folder or to something in it. A container starts in the root."""
+    """Return whether a script may read from its start folder. The root, where a container starts, never counts."""
     sources = script.get("files", {}).values()
     if folder == Path("/"):
         return False
