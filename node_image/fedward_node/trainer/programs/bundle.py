@@ -45,7 +45,7 @@ from fedward_protocol.plan import metric_name, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 _REPLACED_HANDLERS = {"CheckpointLoader", "CheckpointSaver", "MLFlowHandler", "ValidationHandler"}
-"""Models come from the hub and are kept, evaluated and tracked there."""
+"""The handlers that are removed from a bundle, because the federation loads, saves, validates and tracks models."""
 _WITHOUT_WORKERS = {"num_workers": 0, "prefetch_factor": None, "multiprocessing_context": None}
 """Arguments of a DataLoader that loads in the program's own process."""
 _CASE_LIST = re.compile(r"bundle_root\s*[+,]\s*'+([^']+\.(?:csv|json|npz|tsv|txt|ya?ml))'")
@@ -84,15 +84,15 @@ def main() -> None:
 
 
 class Bundle:
-    """A bundle's configuration and, once it is open, what it describes.
+    """A MONAI bundle's configuration and, after `open`, its trainer and evaluator.
 
     Args:
-        files: text by key, see `fedward_protocol.bundle`.
+        files: the text of each file by its key; see `fedward_protocol.bundle`.
         folder: where the files are written.
 
     Attributes:
         trainer: the bundle's Ignite engine for training.
-        evaluator: its engine for validation; None if it has none.
+        evaluator: the bundle's engine for validation; None if it has none.
     """
 
     trainer: Any
@@ -184,8 +184,8 @@ class Bundle:
 
         Args:
             data: the data set's folder.
-            epochs: of the whole job; learning-rate schedules that refer to the bundle's number of epochs get this one.
-            job: with it, the bundle's cases follow the hospital's declarations and the job's cohort.
+            epochs: the number of epochs in the whole job, which the bundle's learning-rate schedules then use.
+            job: if given, the bundle's cases follow the hospital's declarations and this job's cohort.
 
         Raises:
             RefusedError: BUNDLE_INVALID, without any text that could come from the data.
@@ -275,7 +275,10 @@ class Bundle:
                 wanted.symlink_to(found)
 
     def _explained(self, error: Exception, *, has_data: bool = False) -> RefusedError:
-        """Say which part of the configuration failed; with data, an exception's own text may name a patient."""
+        """Return a refusal that names the failed part of the configuration.
+
+        With `has_data`, the exception's own text is left out where it may name a patient.
+        """
         if isinstance(error, RefusedError):
             return error
         place, cause = "", error

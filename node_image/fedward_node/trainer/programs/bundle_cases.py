@@ -31,8 +31,8 @@ class CaseLists:
 
     Args:
         config: a configuration of which nothing has been built yet.
-        trainer: the key of its trainer.
-        evaluator: the key of its evaluator, or an empty one.
+        trainer: the configuration key of the trainer.
+        evaluator: the configuration key of the evaluator, or "" if there is none.
     """
 
     def __init__(self, config: ConfigParser, trainer: str, evaluator: str) -> None:
@@ -90,7 +90,7 @@ def _without_repeats(cases: list[Any], proposed: list[Part], parts: list[Part]) 
 
 
 def _list_key(config: ConfigParser, engine: str) -> str:
-    """Follow an engine's loader and its data sets to the key of their list; return an empty key if there is none."""
+    """Return the configuration key of the list of cases that an engine loads, or "" if there is none."""
     key = next((f"{engine}::{name}" for name in config[engine] if name.endswith("data_loader")), "")
     while key:
         target, component = _referred(config, key)

@@ -43,7 +43,7 @@ from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 
 _SAMPLE = 300
-"""The cases in the early check of labels."""
+"""The number of cases in the early check of labels."""
 
 
 def main() -> None:
@@ -62,7 +62,7 @@ def main() -> None:
 
 
 def _train_head(job: fedward.Job, plan: Plan) -> None:
-    """Exchange only a linear head. Each site has the backbone, which its digest identifies."""
+    """Train a linear head on a frozen backbone. Only the head is exchanged, because each site has the backbone."""
     counts = classifier.logit_counts(plan.data)
     is_private = plan.training.differential_privacy is not None
     first = head.first_head if is_private else exact_fit.first_tensors
@@ -103,7 +103,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
 
 
 class _HeadTrainer:
-    """Takes a site's part in the exact or in the private fit."""
+    """Computes a site's updates of a linear head, with or without differential privacy."""
 
     def __init__(self, plan: Plan, examples: Sequence[Example[Features]]) -> None:
         self._plan = plan
@@ -119,7 +119,7 @@ class _HeadTrainer:
             self._fit = exact_fit.ExactFit(features, classes_in(examples), counts)
 
     def take_round(self, tensors: head.Tensors, task: fedward.Task) -> dict[str, Any]:
-        """Change the tensors, and return further arguments of `task.submit`. A private round reports no loss."""
+        """Update the head in place, and return further arguments of `task.submit`. A private round reports no loss."""
         if isinstance(self._fit, PrivateFit):
             self._fit.take_round(tensors, task.round, self._plan)
             task.progress(1.0, cases=self._fit.patients)
@@ -131,7 +131,7 @@ class _HeadTrainer:
 
 
 def _train_network(job: fedward.Job, plan: Plan) -> None:
-    """Exchange the whole network, of which only the changed tensors travel after the first model."""
+    """Fine-tune the whole network. After the first model, only the changed tensors are transferred."""
     device, threads = prepare_device()
     torch.manual_seed(seed_of(plan.seed, "initial model"))
     network = Network(plan)

@@ -52,8 +52,8 @@ class DpSgd:
         A gradient that is not finite counts as zero. An error would tell the hub of that one patient, without noise.
 
         Args:
-            parameters: of the network.
-            losses: one for each patient, computed one after the other, so that only one graph is in memory.
+            parameters: the network's parameters.
+            losses: each patient's loss, computed one after the other, so that only one graph is in memory.
         """
         # The noise does not depend on the patients, so a thread draws it while their gradients are computed.
         with ThreadPoolExecutor(1) as thread:

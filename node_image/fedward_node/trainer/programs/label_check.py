@@ -25,20 +25,20 @@ Compare: TypeAlias = Callable[[Iterable[Listed[Any]]], tuple[list[Doubt], Eviden
 """Compares cases with the model that is loaded."""
 
 _MOST_ATTEMPTS = 2
-"""A check that outlasts a round's deadline would otherwise keep the site out of every later round."""
+"""How often a check is tried. One that outlasts a round's deadline would otherwise block every later round."""
 
 _log = logging.getLogger(__name__)
 
 
 class LabelCheck:
-    """The two checks of a job: an early one of a sample, and a later one of all cases.
+    """The two label checks of a job: an early one of a sample, and a later one of all cases.
 
     Args:
         job: the site's part in the job.
-        plan: the job.
-        cases: those of all splits.
-        compare: the task's comparison.
-        sample: the cases in the early check, unless `minCases` calls for more.
+        plan: the job's plan.
+        cases: the cases of all splits.
+        compare: compares the labels of cases with the model's predictions.
+        sample: the number of cases in the early check, unless `minCases` calls for more.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class LabelCheck:
         self._attempts: Counter[bool] = Counter()
 
     def run_if_due(self, task: fedward.Task) -> None:
-        """Check the model of a task, which must be loaded. A check that was missed or lost is made up for."""
+        """Check the labels against the task's model, which must be loaded, if a check is due or was missed."""
         model_round = task.round - 1 if task.trains else task.round
         is_complete = not task.trains or model_round >= complete_round(self._plan)
         is_due = task.evaluates and (is_complete or model_round >= sample_round(self._plan))

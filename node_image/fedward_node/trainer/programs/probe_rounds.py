@@ -26,7 +26,7 @@ class ProbeRounds:
         self._fit = ProbeFit(network, store.windows_of(patients), plan, self._noise)
 
     def take_round(self, task: fedward.Task) -> dict[str, Any]:
-        """Change the head, and return further arguments of `task.submit`."""
+        """Take one training step on the head, and return further arguments of `task.submit`."""
         self._fit.take_step(task.learning_rate)
         task.progress(1.0, cases=self._patients)
         return {"steps": 1, **(self._noise.privacy_loss(task.round) if self._noise else {})}

@@ -61,7 +61,7 @@ __all__ = [
 
 _SAMPLE_OF_PICTURES = 100
 _SAMPLE_OF_VOLUMES = 12
-"""The cases in the early check of labels."""
+"""The number of volumes in the early check of labels."""
 
 
 def main() -> None:
