@@ -48,9 +48,9 @@ class Case:
     """A scan and its drawings.
 
     Attributes:
-        may_lack_drawing: its study may have one that cannot be used.
-        doubts: for structures of its drawings that may lie on other images, the cause and the remedy.
-        elsewhere: structures on series that show the same place, and that no case has.
+        may_lack_drawing: the case's study may have a drawing that cannot be used.
+        doubts: the cause and the remedy for each structure that may have been drawn on other images.
+        elsewhere: the structures that were drawn on other series of the same place, and that belong to no case.
     """
 
     scan: Scan
@@ -167,7 +167,7 @@ def lacks(labels: list[str]) -> DicomError:
 
 
 def differ(label: str, versions: Sequence[tuple[Layer, list[str]]], case: Case) -> DicomError:
-    """Return the error for drawings that differ, with the rules that can choose among these very ones."""
+    """Return the error for drawings that differ in a label, with the rules that would choose among them."""
     layers = [layer for layer, _ in versions]
     if len(case.first.series.series_uids) > 1 and len({layer.drawing.references for layer in layers}) > 1:
         return DicomError(f"the slices have drawings of their own for {label}; in the rules, set repeated: union")
@@ -197,7 +197,7 @@ def _check_numbered(case: Case, rules: Rules) -> None:
 
 
 def _check_missing(missing: list[str], case: Case, rules: Rules) -> None:
-    """Refuse a case that lacks labels, unless they are optional and can be nowhere else."""
+    """Refuse a case that lacks labels, unless they are optional and cannot be on another series or damaged file."""
     if other := sorted(name for name in case.elsewhere if rules.label_of(name) in missing):
         raise DicomError(
             f'"{other[0]}" was drawn on another series than the imported one; if nothing moves between them, set '
@@ -224,7 +224,7 @@ def _check_legible(case: Case, rules: Rules) -> None:
 
 
 def _skeleton(name: str) -> str:
-    """Return what remains of a name in every character set."""
+    """Replace each run of non-ASCII characters by ?, so that names compare alike in any character set."""
     return plain(re.sub(r"[^ ->@-~]+", "?", name))
 
 
@@ -246,7 +246,7 @@ def _preferred(versions: list[tuple[Layer, list[str]]], case: Case, rules: Rules
 
 
 def _age(drawing: Drawing) -> tuple[str, str]:
-    """Return what sorts drawings from the oldest to the newest."""
+    """Return the key that sorts drawings from the oldest to the newest."""
     info = drawing.header.info
     return info.created, info.series_number.zfill(12)
 
@@ -275,7 +275,7 @@ def _sources(drawing: Drawing, study: Study, rules: Rules) -> tuple[list[Series]
     """Return the scans that a drawing may belong to, and whether it references them.
 
     Raises:
-        DicomError: there is none.
+        DicomError: the drawing is damaged, or none of its scans can be used.
     """
     series, is_referenced = drawn_series(drawing, study)
     if drawing.references is None:
@@ -331,13 +331,13 @@ def _attach(drawing: Drawing, cases: list[Case], study: Study, choice: SeriesCho
 
 
 def _drawn_stack(drawing: Drawing, series: Series, rules: Rules) -> Stack:
-    """Return the volume of a series that is no channel, so that no rule selects one."""
+    """Return the volume that a drawing lies on, within a series that is not imported as a channel."""
     selectors = dict.fromkeys(choices(series), DRAWN)
     return select_stack(series, selectors, drawn=_labelled_images([drawing], rules) if selectors else frozenset())
 
 
 def _leave_out(drawing: Drawing, cases: list[Case], study: Study, choice: SeriesChoice, rules: Rules) -> str:
-    """Return why a drawing is in no case, and keep its structures from being background in those at its place."""
+    """Return why a drawing is in no case, and add its structures to `elsewhere` of the cases at the same place."""
     series, _ = _sources(drawing, study, rules)
     neighbours = [case for case in cases if _are_registered(case, series[0], rules)]
     for case in neighbours:

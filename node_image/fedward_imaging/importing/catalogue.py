@@ -70,7 +70,7 @@ class Study:
 
 @dataclass(slots=True)
 class _Batch:
-    """What some files turned out to be."""
+    """The images, drawings and damaged files that were found in one batch of files."""
 
     images: list[tuple[str | bytes | int, ...]] = field(default_factory=list)
     drawings: list[Drawing] = field(default_factory=list)
@@ -246,7 +246,7 @@ def _read_batch(sources: list[Source]) -> _Batch:
 
 @lru_cache(maxsize=64)
 def _keys(info: SeriesInfo) -> tuple[str, ...]:
-    """Return the first columns of the table of images."""
+    """Return a series' values for the database columns study, patient, series, frame, sitting and kind."""
     sitting = sitting_key(info) if info.kind == "image" else ""
     return study_key(info), loose(info.patient_id), info.series_uid, info.frame_of_reference, sitting, kind_key(info)
 

@@ -39,7 +39,7 @@ class SeriesChoice:
     """A study's scans, the series that fit a channel but cannot be used, and the others, each with its reason.
 
     Attributes:
-        passed_over: those of `unused` that fit a channel, which another series has taken.
+        passed_over: the unused series that fit a channel for which another series was chosen.
     """
 
     scans: list[Scan] = field(default_factory=list)
@@ -83,8 +83,8 @@ def choose_scans(
     """Find a study's scans: with one channel, each series that fits; with several, at most one.
 
     Args:
-        study: its series.
-        channels: the rule for each. Red, green and blue are the colours of one ultrasound picture.
+        study: the series of one study.
+        channels: the rule for each channel. Red, green and blue are the colours of one ultrasound picture.
         drawn: the keys of series with contours, which are preferred where several fit a channel.
         drawn_images: the images with contours, for rules that select the drawn volume.
         trust_positions: channels need not share a frame of reference.
@@ -151,7 +151,7 @@ def _modality_of(channel: str) -> str:
 
 
 def _with_modality(channel: str, rule: SeriesRule) -> SeriesRule:
-    """Keep a PET out of the channel CT if the rule gives only a description, which both may have."""
+    """Add the modality that a channel's name implies to a rule without one, so that no PET is taken for a CT."""
     modality = _modality_of(channel)
     if rule.modality or modality not in ("CT", "MR", "PET"):
         return rule
@@ -211,7 +211,7 @@ def _only_stack(
 
 
 def _take(stacks: list[Stack], which: str) -> Stack:
-    """Return the first or last by the time of acquisition, else by the series' number, else by its UID."""
+    """Return the first or last stack by the time of acquisition, else by the series' number, else by its UID."""
     times = [min(each.frame.moment.acquired for each in stack.slices) for stack in stacks]
     numbers = [_numbers(stack.series.info.series_number) for stack in stacks]
     ranks = [(time if all(times) else "", number) for time, number in zip(times, numbers, strict=True)]
@@ -255,4 +255,4 @@ def _are_registered(first: Stack, second: Stack) -> bool:
 
 
 Choice = SeriesChoice
-"""The name of this class up to 0.5."""
+"""The name of `SeriesChoice` up to 0.5."""

@@ -24,10 +24,10 @@ _CASE = "case"
 _PATIENT = "patient"
 _SPLIT = "split"
 _FEWEST_TO_JUDGE = 10
-"""Cells of a column, from which it shows whether they repeat as classes do."""
+"""The fewest filled cells from which a column is checked for being identifiers or free text."""
 
 Cells = dict[str, str]
-"""What is written about a case, by column."""
+"""A case's cells in a table of labels, by the column's name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Subject:
     """An imported case, with the identifiers by which a row can mean it.
 
     Attributes:
-        patient: the pseudonym.
+        patient: the patient's pseudonym.
     """
 
     case: str
@@ -47,7 +47,7 @@ class Subject:
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
-    """A row. With an accession number it is about one study, else about all studies of its patient."""
+    """A row of the hospital's table. It is about one study if it has an accession number, else about a patient."""
 
     place: str
     patient_id: str
@@ -129,7 +129,7 @@ def read_hospital_table(path: Path, targets: Sequence[str]) -> HospitalTable:
     """Read a table's identifiers, its targets and its split.
 
     Raises:
-        CannotImportError: with line and cause.
+        CannotImportError: the table cannot be read or lacks a column; the message gives line and cause.
     """
     try:
         table = read_label_table(path, targets)
@@ -176,7 +176,7 @@ def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
     """Return the cells of each case in the table of an earlier import, which somebody may have corrected since.
 
     Raises:
-        CannotImportError: it cannot be read, so its classes would be lost.
+        CannotImportError: the table cannot be read, so its classes would be lost.
     """
     if not (folder / TABLE).exists():
         return {}
@@ -199,10 +199,10 @@ def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report:
     """Apply what has changed in the hospital's table to a case's row, and keep a person's corrections.
 
     Args:
-        case: its name.
-        present: its cells in the data set.
-        earlier: those that the hospital's tables gave it before.
-        given: those that the table gives it now.
+        case: the case's name.
+        present: the case's cells in the data set's table.
+        earlier: the cells that the hospital's tables gave the case in earlier imports.
+        given: the cells that the hospital's table gives the case now.
         report: receives each replaced class and each conflict.
 
     Returns:

@@ -37,7 +37,10 @@ class Task:
 
 @dataclass(slots=True)
 class Outcome:
-    """The files below the task's folder, labels first. With `failure` there are none, with `label_failure` images."""
+    """The result of a conversion, with the files below the task's folder, labels first.
+
+    After a `failure` there are no files, and after a `label_failure` only images.
+    """
 
     files: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)

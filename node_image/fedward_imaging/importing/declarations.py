@@ -15,7 +15,7 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 
 MERGED = "merged_description"
-"""The setting that holds dataset.json while an import has removed it."""
+"""The key under which the import's state keeps the content of dataset.json while that file is removed."""
 
 
 class Declarations:
@@ -23,7 +23,7 @@ class Declarations:
 
     Attributes:
         present: dataset.json as the import found it.
-        values: by `label_name`. A label keeps its value for good, even while the rules leave it out.
+        values: each label's value, by `label_name`. A label keeps its value even while the rules leave it out.
     """
 
     def __init__(self, folder: Path, state: State, rules: Rules) -> None:

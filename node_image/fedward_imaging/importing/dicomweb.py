@@ -25,7 +25,7 @@ from fedward_protocol.files import replacing
 T = TypeVar("T")
 
 _PAGE = 200
-"""Azure refuses longer pages."""
+"""The number of search results in a page. Azure refuses more."""
 _CONNECTIONS = 4
 _TIMEOUT_SECONDS = (10, 120)
 _LONGEST_WAIT_SECONDS = 60
@@ -43,17 +43,17 @@ _REMEDIES = {
 
 
 class _StudyError(Exception):
-    """A study cannot be downloaded; others may."""
+    """One study cannot be downloaded; the import goes on with the others."""
 
 
 class Pacs:
     """A DICOMweb service.
 
     Args:
-        url: its root, such as https://pacs.example.org/dicom-web.
+        url: the service's root, such as https://pacs.example.org/dicom-web.
         token: returns the bearer token. It is called for each request, because tokens expire.
         ca_file: the authorities to trust instead of the public ones.
-        retries: of each request.
+        retries: how often a failed request is repeated.
     """
 
     def __init__(self, url: str, token: Callable[[], str] | None, ca_file: Path | None, retries: int) -> None:
@@ -106,7 +106,10 @@ class Pacs:
         return sorted(found)
 
     def _all_pages(self, search: Callable[[int, DICOMwebClient], list[T]]) -> tuple[set[T], bool]:
-        """Return all results, and whether an empty page ended them. A short one does not, since servers cap pages."""
+        """Return all results of a search, and whether an empty page confirmed their end.
+
+        A short page confirms nothing, because servers cap pages.
+        """
         found: set[T] = set()
         offset = 0
         while page := self._request(partial(search, offset)):
@@ -126,7 +129,7 @@ class Pacs:
         return path
 
     def _request(self, call: Callable[[DICOMwebClient], T]) -> T:
-        """Repeat a whole request: the library's own retries miss a response that breaks off."""
+        """Make a request, with retries. The library's own retries miss a response that breaks off."""
         attempt = 0
         while True:
             try:

@@ -40,14 +40,17 @@ class Edits:
         return [file for file in self.files_of(case) if written.get(file) != file_digest(self._folder / file)]
 
     def can_stay(self, case: str, file: str, staged: Path) -> bool:
-        """Return whether the source has nothing new for a changed file, as for a defaced scan with a new drawing."""
+        """Return whether an edited file can stay, because the staged file equals it or the one first imported."""
         if not staged.exists():
             return False
         written = self._state.digests(case) or {}
         return written.get(file) == file_digest(staged) or have_same_content(self._folder / file, staged)
 
     def _untouched_by_date(self, record: ImportedCase) -> list[str]:
-        """Releases up to 0.5 stored no digests. They wrote a case's masks, then its scans, and the mapping last."""
+        """Return the files of a case whose dates show no edit since the import.
+
+        Releases up to 0.5 stored no digests. They wrote a case's masks, then its scans, and the mapping last.
+        """
         paths = {file: self._folder / file for file in record.files}
         dates = {file: path.stat().st_mtime_ns for file, path in paths.items() if path.exists()}
         last_scan = max((date for file, date in dates.items() if file.startswith("images")), default=0)

@@ -22,16 +22,19 @@ from fedward_protocol.datasets.erasure import Content, Copy
 from fedward_protocol.datasets.identifiers import caseless
 
 _ERASED = {"erased": 1}
-"""Stands for the UIDs of a case's series and drawings."""
+"""Replaces the UIDs of the series and drawings in the record of an erased case."""
 
 
 def state_folders(place: Path) -> list[Path]:
-    """Return the folder of each data set in a state, or `place` if it is one of these."""
+    """Return the data sets' folders in the import state at `place`, which may itself be such a folder."""
     return sorted(path.parent for pattern in (RECORDS, f"*/{RECORDS}") for path in place.glob(pattern))
 
 
 def copies_in(state: State, patient: str) -> list[Copy]:
-    """Return the copies of the patient with this pseudonym. The records come last, because they lead to the others."""
+    """Return the files of the import state that hold data of the patient with this pseudonym.
+
+    The records come last, because they are needed to find the other files.
+    """
     records = [each for each in state.records() if each.patient == patient and each.inputs != _ERASED]
     if not records:
         return []
@@ -43,7 +46,10 @@ def copies_in(state: State, patient: str) -> list[Copy]:
 
 
 def _erase_records(state: State, records: Sequence[ImportedCase]) -> None:
-    """A record stays without identifiers while its files do, so that later rules cannot mix two kinds of labels."""
+    """Remove the identifiers from the records of these cases.
+
+    The records stay as long as the files do, so that later rules cannot mix two kinds of labels.
+    """
     names = {record.name for record in records}
     for setting in ("accessions", "cells"):
         state.store(setting, {case: each for case, each in state.setting(setting).items() if case not in names})

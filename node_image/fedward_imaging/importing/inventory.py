@@ -76,8 +76,8 @@ def with_labels(rules: Rules, studies: Iterable[Study], neutral_name: Callable[[
     """Add a label for each structure that more than half of the drawn cases have.
 
     Args:
-        rules: with channels.
-        studies: of the export.
+        rules: the import's rules, which must already have channels.
+        studies: the studies of the export.
         neutral_name: names a label whose own name may identify somebody.
     """
     spellings = defaultdict(set)

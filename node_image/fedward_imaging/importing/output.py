@@ -48,7 +48,7 @@ def is_of_earlier_reader(record: ImportedCase) -> bool:
 
 
 class Output:
-    """A data set under the present rules."""
+    """The data set that an import writes, with the import's state and rules."""
 
     def __init__(self, folder: Path, state: State, rules: Rules) -> None:
         self.folder = folder
@@ -122,7 +122,10 @@ class Output:
         self._accessions[name] = case.first.series.info.accession
 
     def note_makers(self, record: ImportedCase, parts: Parts) -> None:
-        """List a case whose labels a program has made. Once a person has removed it, only new labels list it again."""
+        """Add a case to "automaticLabels" if a program has made its labels.
+
+        Once a person has removed the entry, only new labels add it again.
+        """
         if record.labels and has_automatic_labels(parts):
             if self._automatic.get(record.name) != record.fingerprint:
                 self._unchecked.add(record.name)
@@ -182,7 +185,7 @@ class Output:
         """Move a case's files from the staging folder into the data set, unless that would undo a person's work.
 
         Returns:
-            The changed files that are in the way. With any, the case stays as it is.
+            The edited files that would be overwritten. If there are any, the case stays as it is.
         """
         staged = self.staging / record.name
         changed = self.edits.changed(record.name)

@@ -18,7 +18,7 @@ from fedward_protocol.datasets.identifiers import loose, unseparated
 _PLACEHOLDER = re.compile(r"anon\w*|de ?identified|removed|unknown|none|null|n ?a|test|patient( id| name)?|id|0|x+")
 _INVENTED_NAME = re.compile(rf"(^| )({_PLACEHOLDER.pattern}|doe|mustermann|subject|phantom)( |$)")
 _MOST_IDS_OF_A_PERSON = 3
-"""A name and birth date with more IDs are an anonymiser's."""
+"""The most patient IDs of one person. A name and birth date with more IDs come from an anonymiser."""
 _YEARS_OF_ERROR = 2
 
 _SHARED = (
@@ -43,7 +43,7 @@ def patient_of(info: SeriesInfo, rules: Rules) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class _Traits:
-    """What a header shows of a person; each may be unknown."""
+    """A person's name, birth date and sex from a DICOM header; each may be unknown."""
 
     name: frozenset[str]
     birth_date: str = ""
@@ -59,11 +59,11 @@ class _Traits:
 
 
 class People:
-    """The patients of a data set. One who has a pseudonym keeps it, in whichever spelling the ID comes later.
+    """Assigns pseudonyms to a data set's patients. A patient keeps theirs if the ID is later spelled differently.
 
     Args:
-        rules: say what identifies a patient.
-        pseudonym: derives one from identifiers.
+        rules: the import's rules, which say what identifies a patient.
+        pseudonym: derives a pseudonym from identifiers.
         records: the cases that the data set already has.
     """
 
@@ -136,7 +136,7 @@ class People:
                     notes.add(place, _SPLIT)
 
     def _own_pseudonym(self, info: SeriesInfo) -> str:
-        """Derive a pseudonym. Version 0.2 derived it from a name in undeclared UTF-8 as Latin-1 shows it."""
+        """Derive a patient's pseudonym, or keep the one that 0.2 derived from a UTF-8 name misread as Latin-1."""
         own = self._derive(*patient_of(info, self._rules))
         misread = replace(info, patient_name=info.patient_name.encode(errors="replace").decode("latin-1"))
         earlier = self._derive(*patient_of(misread, self._rules))

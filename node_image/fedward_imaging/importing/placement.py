@@ -14,18 +14,18 @@ from fedward_imaging.dicom.structures import is_redrawn, read_structures
 from fedward_imaging.importing.catalogue import Drawing
 
 _MOVING = ("orientation", "acquisition", "timePoint")
-"""Volumes that differ in these show the body at other times. Echoes, b-values and components come from one pass."""
+"""The dimensions along which a patient may move between volumes. Echoes and b-values come from one pass."""
 _BY_POSITION = "if nothing moves between them, set drawnOn: frameOfReference"
 
 
 @dataclass(slots=True)
 class Placement:
-    """The structures of a drawing, as one case sees them.
+    """The assignment of a drawing's structures to the images of one case.
 
     Attributes:
-        names: for each of the case's stacks, those that label it.
-        doubts: why others cannot be placed, by name.
-        elsewhere: those that were drawn on other series only.
+        names: for each of the case's stacks, the names of the structures that label it.
+        doubts: the reason for each structure that cannot be placed, by its name.
+        elsewhere: the structures that were drawn on other series only.
     """
 
     names: list[list[str]]
@@ -35,7 +35,7 @@ class Placement:
 
 @lru_cache(maxsize=8)
 def sources_of(drawing: Drawing) -> dict[str, frozenset[Images]]:
-    """Return the source images of each contour or frame, by structure. Few studies need them, and they are slow."""
+    """Return the source images of each contour or frame, by structure. This reads the drawing, and is slow."""
     structures = read_structures(drawing.header)
     return {name: structures.drawn_on(name) for name in drawing.names}
 
@@ -43,13 +43,13 @@ def sources_of(drawing: Drawing) -> dict[str, frozenset[Images]]:
 def place(
     drawing: Drawing, stacks: Sequence[Stack], others: Sequence[Series], *, has_rivals: bool, by_position: bool
 ) -> Placement:
-    """Sort a drawing's structures.
+    """Assign each structure of a drawing to the stack of a case on which it was drawn.
 
     Args:
-        drawing: belongs to a case.
-        stacks: those of the case whose series it belongs to.
-        others: further series that it references.
-        has_rivals: it references other cases too.
+        drawing: a drawing that belongs to the case.
+        stacks: the case's stacks from the series that the drawing belongs to.
+        others: further series that the drawing references.
+        has_rivals: the drawing references other cases too.
         by_position: the rules accept contours from other images.
     """
     placement = Placement([[] for _ in stacks])
@@ -100,7 +100,7 @@ class _Volumes:
         self.known = self.foreign | (distinct - self._whole_files())
 
     def listed_by(self, drawing: Drawing) -> list[Images]:
-        """Return each image that a drawing lists as a whole, if they are all of one volume."""
+        """Return the images in a drawing's overall list of references, if they are all of one volume."""
         for found in self._addresses:
             listed = [image for image in found if drawing.references and image[0] in drawing.references.sop_uids]
             if len({place for image in listed for place in found[image]}) == 1:
@@ -137,7 +137,10 @@ class _Volumes:
         )
 
     def _whole_files(self) -> set[tuple[str, int]]:
-        """Return the first frames of files with several volumes; a reference without a frame's number reads as such."""
+        """Return the first frames of files with several volumes.
+
+        A reference without a frame number is read as the first frame, so these frames identify no volume.
+        """
         places: dict[str, set[Address]] = defaultdict(set)
         for found in self._addresses:
             for (sop_uid, _), own in found.items():

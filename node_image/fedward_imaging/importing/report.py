@@ -16,7 +16,7 @@ class CannotImportError(Exception):
 
 
 class Findings:
-    """The places that each message applies to."""
+    """The messages of an import, each with the files, series or rows that it applies to."""
 
     def __init__(self) -> None:
         self.places: dict[str, set[str]] = defaultdict(set)
@@ -36,9 +36,9 @@ class ImportReport:
         failed_series: the keys and UIDs of the series that fit a channel and gave no case.
         unmapped: the number of cases with each structure that is no label.
         changes: the number of cases that were added, updated, unchanged or removed.
-        labelled, unlabelled, patients: totals of the data set.
+        labelled, unlabelled, patients: the numbers of labelled cases, unlabelled cases and patients in the data set.
         classes: for each target, the number of cases of each class; "" is unknown.
-        state: the folder with the mapping.
+        state: the state folder, which holds mapping.csv.
         withdrawn: the number of studies that were left out because of opt-outs.
         automatic: the number of the data set's cases with labels that a program has made.
     """
@@ -69,4 +69,4 @@ class ImportReport:
 
 
 Report = ImportReport
-"""The name of this class up to 0.5."""
+"""The name of `ImportReport` up to 0.5."""

@@ -128,7 +128,7 @@ class Rules(_Model):
 
     @property
     def takes_predictions(self) -> bool:
-        """Whether the results of `fedward predict` count as labels. Choosing them by description asks for that too."""
+        """Whether results of `fedward predict` count as labels: by `usePredictions`, or if `drawings` selects them."""
         return self.use_predictions or any("automatic" in plain(pattern) for pattern in self.drawings.description)
 
     @property
@@ -137,18 +137,18 @@ class Rules(_Model):
         return [*(self.labels or ()), *self.undrawn]
 
     def is_optional(self, label: str) -> bool:
-        """Return whether a case without this label does not show it."""
+        """Return whether a case may lack a drawing of this label, which then counts as absent from the scan."""
         return label_name(label) in (IGNORE, *map(label_name, self.optional))
 
     def omits(self, structure: str) -> bool:
-        """Return whether a structure is left out on purpose, unless a label lists its very name."""
+        """Return whether a structure matches `omit`. A label that lists its exact name still takes it."""
         return matches(self.omit, structure)
 
     def label_of(self, structure: str) -> str | None:
         """Return a structure's label. A name takes precedence over a pattern.
 
         Raises:
-            DicomError: it fits several labels.
+            DicomError: the structure fits several labels.
         """
         labels = (self.labels or {}).items()
         spelling = plain(literal(structure))

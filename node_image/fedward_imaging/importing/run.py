@@ -54,7 +54,7 @@ def import_dicom(
     Patients who have opted out are left out, and what a person has changed in the data set stays.
 
     Raises:
-        CannotImportError: before any case is changed.
+        CannotImportError: the import as a whole cannot go ahead. No case has been changed.
     """
     with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
         catalogue.read(sources, workers, report, progress)
@@ -92,7 +92,10 @@ def preview(
     progress: Progress,
     table: HospitalTable | None = None,
 ) -> tuple[Inventory, Rules]:
-    """Report what the headers show of an import into a new data set; return the inventory and the complete rules."""
+    """Report what an import into a new data set would do, from headers alone.
+
+    Return the export's inventory and the completed rules.
+    """
     with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
         catalogue.read(sources, workers, report, progress)
         inventory = take_inventory(catalogue, with_volumes=True)
@@ -176,10 +179,10 @@ def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: I
 
 
 def _outdated(output: Output, catalogue: Catalogue, report: ImportReport) -> set[str]:
-    """Return the cases of other rules that this source can replace.
+    """Return the names of the imported cases that this source can replace after the rules have changed.
 
     Raises:
-        CannotImportError: others would stay, in which a new label would count as background.
+        CannotImportError: cases with the old channels or labels would stay, with a new label as background.
     """
     if all(record.rules == output.rules_digest for record in output.state.records()):
         return set()
@@ -214,7 +217,10 @@ def _outdated(output: Output, catalogue: Catalogue, report: ImportReport) -> set
 
 
 def _check_edits(output: Output, report: ImportReport) -> None:
-    """Stop if a changed case must be converted again. If it stayed, a new label would count as background in it."""
+    """Stop if new rules require converting a case that a person has edited.
+
+    If the case stayed as it is, a new label would count as background in it.
+    """
     records = (record for record in output.state.records() if not output.fits(record))
     changed = [file for record in records for file in output.edits.changed(record.name)]
     if changed:

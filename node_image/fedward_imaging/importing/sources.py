@@ -13,7 +13,7 @@ MAX_MEMBERS = 500_000
 MAX_MEMBER_NBYTES = 4 << 30
 MAX_RATIO = 100
 _SMALL_NBYTES = 1 << 30
-"""Up to this unpacked size any ratio is accepted, because masks shrink a thousandfold."""
+"""The unpacked size up to which any compression ratio is accepted, because masks shrink a thousandfold."""
 _MAX_DIRECTORY_NBYTES = 256 << 20
 _ARCHIVES = (".zip", ".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".7z", ".rar", ".iso", ".dcm.gz")
 _UNPACK = "unpack it first if you trust it"
@@ -75,7 +75,7 @@ def _members(archive: Path, on_problem: OnProblem) -> Iterator[Member]:
 
 
 class _LimitError(Exception):
-    """What is too much about an archive."""
+    """An archive exceeds a limit on its size, its members or its compression ratio."""
 
 
 def _checked_names(archive: Path) -> list[str]:

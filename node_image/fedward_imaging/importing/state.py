@@ -23,7 +23,10 @@ from fedward_protocol.files import replacing, write_file
 from fedward_protocol.spreadsheets import csv_text
 
 MARKER = ".fedward-import"
-"""In the data set: a random name for its folder in the state, and that name's pseudonym to recognise the key by."""
+"""The file that links a data set to its import state.
+
+It holds the random name of the state's folder, and that name's pseudonym, which identifies the key.
+"""
 COLUMNS = ("patient_id", "patient_name", "study_date", "study_uid", "series_uids", "source")
 RECORDS = "records.db"
 MAPPING = "mapping.csv"
@@ -32,7 +35,10 @@ DOWNLOADS = "downloads"
 PSEUDONYM = re.compile("p[0-9a-f]{12}")
 CASE_NAME = re.compile(PSEUDONYM.pattern + "_s[0-9a-f]{10}")
 READER = "0.3:"
-"""Starts each fingerprint. Change it when the same files give other voxels, so that earlier cases are read again."""
+"""The reader's version, which starts each fingerprint.
+
+Change it when the same files give other voxels, so that earlier cases are read again.
+"""
 _TABLES = """
 CREATE TABLE IF NOT EXISTS digests (name PRIMARY KEY, files);
 CREATE TABLE IF NOT EXISTS departed (spelling, patient, PRIMARY KEY (spelling, patient));
@@ -48,11 +54,11 @@ class ImportedCase:
     Attributes:
         origin: the values of `COLUMNS`.
         inputs: the number of files of each series and drawing.
-        fingerprint: of everything that decides its voxels; only the reader's version if it is to be converted again.
+        fingerprint: a hash of all that decides the voxels; only `READER` if the case is to be converted again.
         rules: the digest of the rules.
-        channels, labels: what its files mean; no labels if it is unlabelled.
-        drawn: the labels that its drawings have.
-        files: relative to the data set.
+        channels, labels: the channels and labels in the case's files; no labels if it is unlabelled.
+        drawn: the labels that the case's drawings have.
+        files: the case's paths, relative to the data set.
     """
 
     name: str
@@ -67,12 +73,12 @@ class ImportedCase:
 
     @property
     def patient(self) -> str:
-        """The pseudonym."""
+        """The patient's pseudonym."""
         return self.name.partition("_")[0]
 
 
 class State:
-    """One data set's records."""
+    """The records and settings of the imports into one data set."""
 
     def __init__(self, folder: Path, key: bytes, database: sqlite3.Connection) -> None:
         self.folder = folder
@@ -80,7 +86,7 @@ class State:
         self._database = database
 
     def pseudonym(self, *identifiers: str) -> str:
-        """Return 64 hexadecimal digits, which cannot be computed or checked without the key."""
+        """Return the keyed hash of identifiers as 64 hexadecimal digits."""
         return _pseudonym(self._key, *identifiers)
 
     def get(self, name: str) -> ImportedCase | None:
@@ -109,7 +115,7 @@ class State:
             self._database.execute("REPLACE INTO departed VALUES (?, ?)", row)
 
     def earlier_pseudonyms(self, patient_id: str) -> list[str]:
-        """Return those of the erased patients whose ID was spelled like this one."""
+        """Return the pseudonyms of the erased patients whose ID was spelled like this one."""
         spelling = self.pseudonym("spelling", loose(patient_id))
         return [row[0] for row in self._database.execute("SELECT patient FROM departed WHERE spelling = ?", [spelling])]
 
@@ -147,7 +153,7 @@ class State:
 
 
 def default_state() -> Path:
-    """Return a folder of the user's. One beside the data set could lie on the volume that trainers mount."""
+    """Return the user's own folder for import state. A folder beside the data set could be mounted by trainers."""
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "fedward/import"
 
 
@@ -234,4 +240,4 @@ def _pseudonym(key: bytes, *identifiers: str) -> str:
 
 
 Record = ImportedCase
-"""The name of this class up to 0.5."""
+"""The name of `ImportedCase` up to 0.5."""

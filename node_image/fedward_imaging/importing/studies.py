@@ -11,17 +11,17 @@ from fedward_protocol.datasets.identifiers import loose
 
 
 def study_key(info: SeriesInfo) -> str:
-    """Return what the files of a study share."""
+    """Return the key that groups files into a study: the patient's ID and the study's UID."""
     return ascii((loose(info.patient_id), info.study_uid or info.series_uid))
 
 
 def sitting_key(info: SeriesInfo) -> str:
-    """Return what scans share for which the patient lay still, or "" if they have no frame of reference."""
+    """Return the key that groups scans by patient, date and frame of reference; "" without such a frame."""
     return ascii((loose(info.patient_id), info.study_date, info.frame_of_reference)) if info.frame_of_reference else ""
 
 
 def kind_key(info: SeriesInfo) -> str:
-    """Return what a repeated scan shares with the first."""
+    """Return the key by which a repeated scan is recognised: its modality and description."""
     return ascii((info.modality, info.description))
 
 

@@ -31,7 +31,7 @@ volume wall white whole wt zone
 _IMAGING = ("adc", "ct", "dwi", "flair", "mr", "mri", "pet", "seg", "segmentation")
 _WORDS = frozenset([*_TERMS.split(), *_IMAGING])
 _LETTERS = frozenset("lrctsnp")
-"""Sides, sections of the spine, and nodal or primary."""
+"""The single letters that a structure's name may hold: sides, sections of the spine, and nodal or primary."""
 _LONGEST = 64
 
 

@@ -28,7 +28,7 @@ class _Person:
 
 
 def leave_out_withdrawn(catalogue: Catalogue, output: Output, report: ImportReport) -> None:
-    """Take their studies out of the catalogue and the downloads. The report has only their pseudonyms.
+    """Remove the studies of opted-out patients from the catalogue and the downloads, and report their pseudonyms.
 
     Raises:
         CannotImportError: the opt-outs cannot be read, or new rules would need such a patient's studies.
@@ -67,7 +67,7 @@ def _imported(output: Output) -> list[_Person]:
 
 
 def _newcomers(catalogue: Catalogue, output: Output, imported: Sequence[_Person]) -> list[_Person]:
-    """Return the source's other patients. One who was erased may come back with the ID in another spelling."""
+    """Return the source's patients who are not `imported`, with any pseudonyms that they had before an erasure."""
     known = {each.pseudonym for each in imported}
     declared = {case.partition("_")[0]: name for case, name in output.declarations.present.patients.items()}
     found = {output.people.pseudonym_of(info): info.patient_id for study in catalogue for info in _headers(study)}

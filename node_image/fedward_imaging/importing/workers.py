@@ -31,7 +31,7 @@ def warm_up(*modules: str) -> None:
 
 
 class Workers:
-    """Each process has an executor of its own, because a crash fails all tasks of an executor."""
+    """A pool of processes. Each has an executor of its own, because a crash fails all tasks of an executor."""
 
     def __init__(self, count: int) -> None:
         self._count = count

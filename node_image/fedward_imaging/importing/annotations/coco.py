@@ -28,7 +28,7 @@ from fedward_imaging.importing.annotations.shapes import (
 )
 
 _COMPRESSED_RUNS = re.compile("([P-o]{0,6}[0-O])+")
-"""pycocotools reads beyond the end of any other text."""
+"""Matches valid compressed run lengths. pycocotools reads beyond the end of any other text."""
 _HOLE_FILLED = "a polygon lies within others of its object, and is filled; to keep holes, export run lengths"
 _WRONG_RUNS = "the run lengths of a mask do not add up to its size; export the annotations again"
 

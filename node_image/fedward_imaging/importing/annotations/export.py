@@ -45,7 +45,7 @@ def find_export(source: Path) -> Export | None:
     """Return the annotations in a folder, or the one file that is given; None if there are none, or there is DICOM.
 
     Raises:
-        CannotImportError: they are in a zip archive, or in a format that is not read.
+        CannotImportError: the annotations are in a zip archive, or in a format that is not read.
     """
     source = source.resolve()
     found: dict[Source, Tool] = {}
@@ -91,11 +91,11 @@ class PictureIndex:
 
         Args:
             name: a path with either kind of slash, with or without its ending.
-            annotations: the file that gives it.
+            annotations: the annotation file that contains the name.
             subset: a text that may end in the name of the picture's folder, such as instances_train.
 
         Raises:
-            AnnotationError: several fit equally well.
+            AnnotationError: several pictures fit equally well.
         """
         given = Path(PureWindowsPath(name).as_posix())
         exact = Path(os.path.normpath(annotations.parent / given))
@@ -127,7 +127,7 @@ class PictureIndex:
 
 
 class Agreement(NamedTuple):
-    """Of the folders that annotations name or lie in, how many their picture's path has, and how many it lacks."""
+    """The numbers of folder names that a picture's path shares with its annotations, and that it lacks."""
 
     shared: int
     lacking: int
@@ -142,7 +142,7 @@ class Agreement(NamedTuple):
 
     @classmethod
     def usual(cls, agreements: Sequence[Agreement]) -> Agreement:
-        """Return what most pictures reach."""
+        """Return the median agreement of these pictures."""
         return cls(median_high(each.shared for each in agreements), median_low(each.lacking for each in agreements))
 
     def falls_short_of(self, other: Agreement) -> bool:

@@ -25,7 +25,7 @@ from fedward_imaging.importing.annotations.shapes import (
 )
 
 _STROKE = 10
-"""Pixels across a line or a point."""
+"""The default width of a line or a point, in pixels."""
 _STROKED = f"lines and points are drawn {_STROKE} pixels wide, as LabelMe does"
 _NOTES = {"rectangle": BOXES_FILLED, "line": _STROKED, "linestrip": _STROKED, "point": _STROKED}
 

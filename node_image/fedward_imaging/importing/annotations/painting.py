@@ -24,10 +24,10 @@ def paint(picture: Picture, size: Size, values: Mapping[str, int], note: Callabl
     """Return the label map (rows, columns).
 
     Args:
-        picture: its shapes.
-        size: of its file.
-        values: by `label_name`. Unclassified shapes may have none.
-        note: receives what deserves a look.
+        picture: the annotations whose shapes are painted.
+        size: the width and height of the picture's file.
+        values: the value of each label, by `label_name`. Unclassified shapes may have none.
+        note: receives each warning.
 
     Raises:
         AnnotationError: the shapes do not belong to a picture of this size, or none of them can be painted.

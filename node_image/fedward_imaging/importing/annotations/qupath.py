@@ -28,7 +28,7 @@ from fedward_imaging.importing.annotations.shapes import (
 )
 
 _DETECTIONS = ("detection", "cell", "PathDetectionObject", "PathCellObject")
-"""The types of objects. Up to QuPath 0.2, a feature's id held its type."""
+"""QuPath's object types for detections. Up to QuPath 0.2, a feature's id held its type."""
 
 
 class _Plane(Record):
@@ -131,7 +131,10 @@ def _parts(geometry: _Geometry) -> Iterator[_Geometry]:
 
 
 def _draw(coordinates: Sequence[Any], size: Size) -> Patch:
-    """The first ring is the outline, and the others are holes. The centre of QuPath's first pixel is at 0.5."""
+    """Fill a polygon whose first ring is the outline and whose other rings are holes.
+
+    The centre of QuPath's first pixel is at 0.5.
+    """
     rings = [checked_points(ring, size) - 0.5 for ring in parse(_Polygon, {"coordinates": coordinates}).coordinates]
     try:
         filled = fill(rings, is_traced=False, is_xor=True)

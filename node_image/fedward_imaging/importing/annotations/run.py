@@ -57,10 +57,10 @@ class _Case:
     """Where a picture comes from, and its path below images/.
 
     Attributes:
-        source: None for the picture that its annotations hold.
-        is_renamed: the annotations give it another name.
-        agreement: of its folders.
-        peers: the annotation file, or the tool, whose pictures should agree alike.
+        source: the picture's file; None if the picture is embedded in its annotations.
+        is_renamed: the annotations give the picture another name than its file has.
+        agreement: how well the picture's folders match those of its annotations.
+        peers: the annotation file, or the tool, with whose other pictures `agreement` is compared.
     """
 
     source: Path | None
@@ -113,7 +113,7 @@ def _opt_outs(folders: Sequence[Path], report: ImportReport) -> list[Line]:
 
 
 class _Import:
-    """Reads the annotations twice, first for labels and names, so that only one file's are in memory."""
+    """One import of annotations. It reads them twice, first for labels and names, to hold only one file in memory."""
 
     def __init__(self, export: Export, out: Path, report: ImportReport, line_width: int | None) -> None:
         self._line_width = line_width
@@ -218,7 +218,7 @@ class _Import:
         return _Case(source, self._target(source, picture), is_renamed, agreement, peers)
 
     def _target(self, path: Path, picture: Picture) -> Path:
-        """Keep the folders that may be patients or splits, and add the split that only the annotations name."""
+        """Return a picture's path below images/, with its patient and split folders and the annotations' split."""
         names = path.relative_to(self._export.root).parent.parts
         folders = [split_within(name) or "" if OF_IMAGES.fullmatch(name) else name for name in names]
         side = None if folder_split(folders) else split_within(picture.subset)

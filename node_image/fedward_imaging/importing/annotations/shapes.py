@@ -1,4 +1,4 @@
-"""What the reader of each format returns."""
+"""The pictures and shapes that the readers of all annotation formats return."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ R = TypeVar("R", bound=Record)
 
 
 class Patch(NamedTuple):
-    """The pixels (rows, columns) of a shape, and the place of the first. They may reach beyond the picture."""
+    """A shape's pixels (rows, columns), with their top left corner in the picture. They may reach beyond it."""
 
     pixels: NDArray[np.bool_]
     left: int = 0
@@ -48,13 +48,13 @@ class Patch(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """One object.
+    """One annotated object in a picture.
 
     Attributes:
-        draw: fills it for a picture of this size, or raises AnnotationError.
-        layer: a higher one covers a lower one. Within a layer, a smaller shape covers a larger one.
+        draw: rasterises the shape for a picture of the given size, or raises AnnotationError.
+        layer: the painting order: a higher layer covers a lower one. Within a layer, smaller shapes are on top.
         name: what a person has called an object without a class.
-        is_detection: a program has found it within an outline.
+        is_detection: the object is a QuPath detection, which a program has found within an outline.
     """
 
     label: str
@@ -70,11 +70,11 @@ class Picture:
 
     Attributes:
         name: the picture's path as the file gives it.
-        size: of the picture that was annotated, if the file gives it.
-        labels: those that the file defines, whether or not they are drawn.
+        size: the width and height of the annotated picture, if the file gives them.
+        labels: the labels that the file defines, whether or not they are drawn.
         subset: a name that may be that of the picture's split.
         embedded: the picture's own file, if the annotations hold it.
-        notes: what deserves a look.
+        notes: warnings for the import's report.
     """
 
     name: str

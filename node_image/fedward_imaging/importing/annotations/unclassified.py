@@ -50,7 +50,10 @@ class Objects:
 
     @property
     def _are_names_labels(self) -> bool:
-        """The names of labels leave the site, and one that only one picture has may be a patient's."""
+        """Whether the objects' names can serve as labels.
+
+        Labels leave the site, and a name that only one picture has may be a patient's.
+        """
         names = self._pictures_by_name
         if set(self._classes) != {UNCLASSIFIED} or self._has_detections or "" in names:
             return False
