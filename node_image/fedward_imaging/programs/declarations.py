@@ -27,7 +27,7 @@ _HELD_OUT = {
     DESCRIPTION: re.compile(r'"set.?aside"\s*:[\s\[]*"|"test"\s*:\s*\[\s*"[^"./]+"', re.IGNORECASE),
     SPLIT: re.compile(r'"test"\s*:\s*\[\s*"'),
 }
-"""How a file names cases that must not be trained on. Its text is searched, because it may be invalid."""
+"""Patterns that find test or set-aside cases in a file's text, by file name. They also work on invalid JSON."""
 
 _log = logging.getLogger(__name__)
 
@@ -76,7 +76,7 @@ def _file_that_holds_out(root: Path) -> str:
 
 
 def _has_foreign_split(root: Path) -> bool:
-    """Return whether a file only has the name of a split, as a bundle's own list of cases may have."""
+    """Return whether split.json has another structure than Fedward's, as a bundle's own list of cases may have."""
     try:
         listed = json.loads((root / SPLIT).read_bytes())
     except (OSError, ValueError):
