@@ -17,12 +17,12 @@ Labels = Mapping[str, frozenset[int]]
 IGNORE = "ignore"
 """nnU-Net's label for voxels that nobody has labelled."""
 MOST_LABELS = 1 << 16
-"""Labels are whole numbers below this."""
+"""The exclusive upper limit of label values."""
 
 LISTED_FORMATS = ("decathlon", "nnunet")
 """The layouts whose cases dataset.json defines."""
 PAIRS_FORMAT = "pairs"
-"""Scans and masks in no standard layout."""
+"""The name of the format for pairs of scans and masks in no standard layout."""
 
 TRAINING = "training"
 VALIDATION = "validation"
@@ -46,7 +46,7 @@ class Unused(StrEnum):
 
 
 class Legend(NamedTuple):
-    """How the content of a label map becomes the values of the data set's labels. By default it holds these values.
+    """The mapping from the colours or numbers in a label map to label values. The default changes nothing.
 
     Attributes:
         colours: pairs of a colour, as 0xRRGGBB, and its value.
@@ -65,8 +65,8 @@ class Strays(NamedTuple):
     """The pixels of a case's masks that had the value of no label, and are read like those around them.
 
     Attributes:
-        shades: their commonest values or colours, as dataset.json would give them.
-        numbers: those of their values that could be a label's number, unlike the greys of a soft edge.
+        shades: the commonest values or colours of these pixels, as dataset.json would give them.
+        numbers: the stray values that could be a label's number, unlike the greys of a soft edge.
     """
 
     pixels: int = 0
@@ -79,9 +79,9 @@ class Volume:
     """An image: a file, or one channel of a file with several.
 
     Attributes:
-        channels: how many the file should have, if that is declared.
+        channels: the number of channels that the file should have, if that is declared.
         further: more masks of the same label, such as that of a second lesion.
-        background: the value of a label map that changes places with 0.
+        background: the stored value of the background in a label map. It is swapped with 0 on reading.
     """
 
     path: Path
@@ -97,24 +97,24 @@ class Case:
     """The files of one examination.
 
     Attributes:
-        name: for the site's own log only; it may be a patient's name.
-        images: by channel; some may be missing.
+        name: the case's name, for the site's own log only, because it may be a patient's name.
+        images: the image of each channel; some may be missing.
         label: the label map, if there is one.
         masks: instead of a label map, a file for each label.
-        patient: if the data set declares it.
-        side: its split, if the data set declares it: "training", "validation", "test" or "" for left out.
+        patient: the patient's name, if the data set declares it.
+        side: the declared split, if any: "training", "validation", "test" or "" for left out.
         fault: the arguments of the `RefusedError` that says why the files do not make a case.
-        classes: for classification, its class of each target for which that is known.
-        lines: those of its rows in the table of labels.
-        table: that table.
-        aliases: other names that the data set has for it or its patient, by which an opt-out can mean it.
-        is_blank: it has no mask, and the data set declares that such a scan shows no label.
-        has_other_class: it has a class that the job does not list.
+        classes: the case's class for each target where the class is known.
+        lines: the line numbers of the case's rows in the table of labels.
+        table: the path of the table of labels that has these rows.
+        aliases: other names of the case or its patient, which an opt-out can use.
+        is_blank: the case has no mask, and the data set declares that such a scan shows no label.
+        has_other_class: the case has a class that the job does not list.
         skips_slices: the data set declares that a slice without any label was not drawn.
         may_lack_channels: a channel without a file is read as zeros.
         unread_images: the files that may be a missing channel under a wrong name.
-        has_short_list: its files are listed in the order of the channels, but are too few to show which one is missing.
-        grid_channel: the channel onto whose grid its other files are resampled; "" if they must share a grid.
+        has_short_list: the case lists fewer files than there are channels, so the missing channel is not known.
+        grid_channel: the channel onto whose grid the other files are resampled; "" if they must share a grid.
     """
 
     name: str
@@ -138,22 +138,22 @@ class Case:
 
     @property
     def is_labelled(self) -> bool:
-        """Whether it has a scan with masks or classes."""
+        """Whether the case has a scan with masks or classes."""
         return bool(self.images and (self.label or self.masks or self.is_blank or self.classes))
 
     @property
     def image_files(self) -> tuple[Path, ...]:
-        """Each file of its channels once. They identify a case whether or not it is read with its labels."""
+        """The distinct files of the case's channels. They identify the case with or without its labels."""
         return tuple(dict.fromkeys(volume.path for volume in self.images.values()))
 
     @property
     def legend_files(self) -> tuple[Path, ...]:
-        """The annotation tool's file that names the values of its label map, if there is one."""
+        """The annotation tool's file that names the values of the case's label map, if there is one."""
         return (self.label.legend.source,) if self.label and self.label.legend.source else ()
 
     @property
     def files(self) -> tuple[Path, ...]:
-        """Each of its files once."""
+        """The distinct image and mask files of the case."""
         volumes = [*self.images.values(), self.label, *self.masks.values()]
         return tuple(dict.fromkeys(path for volume in volumes if volume for path in (volume.path, *volume.further)))
 
@@ -186,33 +186,33 @@ class Folder:
     """What was found in a data set's folder.
 
     Attributes:
-        format: as in `data.format`, or "masks" or "pairs"; for classification "table" or "folders".
-        cases: sorted by name.
-        channels: those that a complete case has.
+        format: the layout as in `data.format`, or "masks" or "pairs"; for classification "table" or "folders".
+        cases: the cases, sorted by name.
+        channels: the channels of a complete case.
         labels: what the values in the label maps mean. For a scan in memory, use its `legend`.
         unopened: number of sub-folders that cannot be opened.
         undrawn: labels that the site declares not to have drawn.
         label_values: the labels to segment with their values in a written label map, in painting order.
         overlapping: whether a voxel can have several labels. For masks, only a scan's `legend` shows if one does.
-        missing_is_empty: the site declares that a case without a label's mask or segment does not show it.
-        test_cases: those that dataset.json lists for testing; they are never read.
-        root: the folder.
-        description: its dataset.json, if it has one.
-        notices: warnings about its files and declarations.
+        missing_is_empty: the site declares that a missing mask or segment means that the label is absent.
+        test_cases: the scans that dataset.json lists for testing; they are never read.
+        root: the data set's folder.
+        description: the path of dataset.json, if there is one.
+        notices: warnings about the data set's files and declarations.
         named_by: for each label that dataset.json does not declare, the cases with a mask or segment of that name.
         declares_order: dataset.json gives the painting order.
-        targets: what is classified; none if the cases are to be segmented.
+        targets: the names of the classification targets; empty for segmentation.
         has_classes: whether the values of the targets are classes. Statistics count no other values.
-        declared_targets: those that dataset.json lists.
-        table: its table of labels, if that was read; the first, if there are several.
-        tables: all that were read.
-        case_tables: those that list its scans and masks.
-        findings: for the targets that are findings in cells that list several, the name of that column.
-        is_table_chosen: by dataset.json or by its name, and not found by its content.
-        sources: for the account, where its "cases", "classes", "patients" and "split" come from, if it gives them.
-        columns: for the account, those of its tables by what they are read as.
-        unused: for the account, the files that the reader has left aside, with the reason.
-        may_lack_channels: it is read for a job that can do without a channel.
+        declared_targets: the targets that dataset.json lists.
+        table: the path of the first table of labels that was read.
+        tables: all tables that were read.
+        case_tables: the paths of the tables that list scans and masks.
+        findings: for each target that comes from a column with several findings in a cell, that column's name.
+        is_table_chosen: the table was chosen by dataset.json or by its file name, and not by its content.
+        sources: where the "cases", "classes", "patients" and "split" come from, for `data check` to show.
+        columns: the names of the tables' columns by their use, for `data check` to show.
+        unused: the files that are not read, each with the reason.
+        may_lack_channels: the data set is read for a job that accepts cases with missing channels.
     """
 
     format: str
@@ -245,7 +245,7 @@ class Folder:
 
     @property
     def skips_slices(self) -> bool:
-        """Whether it declares that a slice without any label was not drawn."""
+        """Whether the data set declares that a slice without any label was not drawn."""
         return any(case.skips_slices for case in self.cases)
 
     @property
@@ -254,7 +254,7 @@ class Folder:
         return not self.targets
 
     def with_source(self, topic: str, source: str) -> Folder:
-        """Return the folder with the source of its "classes", "patients" or "split"."""
+        """Return a copy that records where the "classes", "patients" or "split" come from."""
         return replace(self, sources={**self.sources, topic: source})
 
     def is_unclassified(self, case: Case) -> bool:
@@ -264,17 +264,17 @@ class Folder:
 
 @dataclass(frozen=True, slots=True)
 class Checked(Generic[T]):
-    """A case and what was found.
+    """A case with the result of reading and checking it.
 
     Attributes:
-        values: those in the label map; None if it cannot be read.
+        values: the values in the label map; None if it cannot be read.
         problem: why the case cannot be used.
-        kept: what was made of it.
-        findings: what deserves a warning.
-        image_digest: equal for cases whose images have the same voxels.
-        label_digest: likewise for their labels.
+        kept: the result of the caller's function that prepares the scan.
+        findings: the codes of the warnings about the case.
+        image_digest: a hash that is equal for cases whose images have the same voxels.
+        label_digest: a hash that is equal for cases with the same labels.
         copy_of: the case with the same images and labels that is used instead.
-        is_flat: whether it is a 2D image.
+        is_flat: whether the scan is a 2D image.
     """
 
     case: Case
@@ -290,5 +290,5 @@ class Checked(Generic[T]):
 
     @property
     def is_usable(self) -> bool:
-        """Whether it is sound, and no copy."""
+        """Whether the case has no problem, and is not a copy of another."""
         return self.problem is None and self.copy_of is None

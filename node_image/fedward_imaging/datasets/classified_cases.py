@@ -24,7 +24,7 @@ class Example(Generic[T]):
 
     Attributes:
         classes: for each target, the position of the case's class among the target's; None where it is unknown.
-        kept: what was made of its scan.
+        kept: the result of the caller's function that prepares the scan.
     """
 
     case: Case
@@ -58,15 +58,15 @@ def load_examples(
 
     Args:
         root: the data set's folder.
-        data: the job's section.
-        targets: the job's, each with its classes.
-        seed: of the split.
-        prepare: makes of each scan what is kept. The scan's `labels` are zero.
+        data: the `data` section of the job's plan.
+        targets: the job's targets, each with its classes.
+        seed: the seed of the split.
+        prepare: converts each scan into the value of `Example.kept`. The scan's `labels` are zero.
         threads: number of cases read at a time.
         is_external: make every usable case a test case.
 
     Raises:
-        RefusedError: as `dataset.load`.
+        RefusedError: the data set cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
     """
 
     def check_wanted(wanted: Folder) -> list[Checked[T]]:
@@ -85,7 +85,7 @@ def load_checked_examples(
     is_external: bool,
     is_private: bool = False,
 ) -> Split[Example[T]]:
-    """Load as `load_examples` does, with a reader of one's own. It is kept for programs of earlier releases."""
+    """Load as `load_examples` does, but read with `check_wanted`. Programs of earlier releases call this."""
     selection = Selection(
         data,
         seed,

@@ -14,10 +14,10 @@ from fedward_protocol.reasons import RefusedError
 
 
 def with_common_grid(folder: Folder) -> Folder:
-    """Apply the field to the cases of a data set.
+    """Set each case's `grid_channel` from "resampleTo" in dataset.json.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if it names no channel of the data set.
+        RefusedError: DATASET_FORMAT_UNKNOWN if "resampleTo" names no channel of the data set.
     """
     channel = read_description(folder.description).grid_channel if folder.description else ""
     if not channel:
@@ -29,7 +29,7 @@ def with_common_grid(folder: Folder) -> Folder:
 
 
 def scans_with_common_grid(scans: Sequence[Case]) -> list[Case]:
-    """Apply the field to scans that are predicted. The nearest dataset.json in the folders above a scan counts."""
+    """Set the `grid_channel` of scans to predict, from "resampleTo" in the nearest dataset.json above each."""
 
     @cache
     def channel_in(folder: Path) -> str:

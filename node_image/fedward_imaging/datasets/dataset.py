@@ -73,10 +73,10 @@ def load(
     """Find, check and divide the cases of a data set. In a job, its cohort decides once it is fixed.
 
     Args:
-        root: its folder.
-        data: the job's section.
-        seed: of the split.
-        prepare: returns what makes of each case what is kept.
+        root: the data set's folder.
+        data: the `data` section of the job's plan.
+        seed: the seed of the split.
+        prepare: returns the function that converts a case and its scan into an item of the result.
         threads: number of cases read at a time.
         is_external: make every usable case a test case.
 

@@ -46,10 +46,10 @@ VALIDATION_KEYS = ("validation", "val", "valid")
 TEST_KEYS = ("test", "testing")
 
 _PATH_KEYS = ("scanPath", "maskPath", "caseTable", "maskColumn")
-"""Other programs write similar keys, such as mask_path, which are misspellings only as part of a description."""
+"""The keys that locate files. Other programs write similar keys, such as mask_path, which need not be typos."""
 
 _UNCHECKED_KEYS = ("labels", "file_ending", "targets", "resampleTo")
-"""Other programs write keys like these too. A misspelling of any other would change the result without a sign."""
+"""The keys that are not checked for misspellings, because other programs write similar keys."""
 _COLUMN_KEYS = {role: f"{role}Column" for role in ("scan", "patient", "split")}
 
 
@@ -60,27 +60,27 @@ class Description:
     pydantic reads each attribute from the key that is its alias. `parse_description` adds those without one.
 
     Attributes:
-        folder: where it lies.
-        document: as read, for the lists of cases.
-        channels: names by number.
-        labels: without the background.
+        folder: the folder that holds dataset.json.
+        document: the parsed JSON, from which the lists of cases are read.
+        channels: the channels' names by their number.
+        labels: the values of each label, without the background.
         class_order: nnU-Net's `regions_class_order`.
         ending: nnU-Net's `file_ending`.
-        patients: by case.
+        patients: the patient's name for each case's name.
         set_aside: the names of the cases that no job uses.
         fold: the cross-validation fold that is held out.
         targets: the columns of the table of labels that jobs may use, and whose classes may be shared.
-        background: its value in the label maps. In `labels`, that value stands for the maps' 0.
+        background: the background's value in the label maps. In `labels`, that value stands for the maps' 0.
         mask_names: words in the paths of the masks, by label; under "" if they are label maps.
         scan_names: words in the paths of the scans.
         tables: the paths of the tables of labels.
-        columns: the names of those for "scan", "patient" and "split".
+        columns: the declared column names for the roles "scan", "patient" and "split".
         class_folders: the names of the folders that are classes.
-        patient_level: that of the folders that are patients, from 1; 0 if no folder is one.
+        patient_level: the depth of the folders that are patients, from 1; 0 if no folder is a patient.
         cell_values: for a column, or under "" for all, the class that a cell stands for; "" is unknown.
-        scan_paths, mask_paths: the patterns of their paths.
+        scan_paths, mask_paths: the path patterns of scans and of masks.
         case_tables: the paths of the tables that list scans and masks.
-        mask_column: the name of their column of masks.
+        mask_column: the name of the column of masks in `case_tables`.
         skips_slices: a slice without any label was not drawn.
         grid_channel: the channel onto whose grid the other files of a case are resampled.
     """
@@ -126,7 +126,7 @@ class Description:
 
     @property
     def shared_placeholders(self) -> list[str]:
-        """Those whose values a mask has in common with its scan."""
+        """The placeholders that occur in both the scans' and the masks' patterns, and so pair them."""
         return sorted(_placeholders(self.scan_paths) & _placeholders(self.mask_paths) - {CHANNEL})
 
 
@@ -155,7 +155,7 @@ def read_description(path: Path) -> Description:
 
 
 def parse_description(folder: Path, document: Any) -> Description:
-    """Read the content of a dataset.json that lies in a folder, or would. It raises as `read_description`."""
+    """Validate the parsed JSON of a dataset.json in `folder`. Raise the errors of `read_description`."""
     if not isinstance(document, dict):
         raise invalid(NEEDED)
     document = {key: value for key, value in document.items() if value is not None}
@@ -170,7 +170,7 @@ def parse_description(folder: Path, document: Any) -> Description:
 
 
 def whole_number(value: Any, key: str) -> int:
-    """Read 1, 1.0 or "1"."""
+    """Parse a value such as 1, 1.0 or "1" under a key of dataset.json, or raise a RefusedError."""
     try:
         return read_number(value)
     except FieldError as error:
@@ -183,7 +183,7 @@ def _model() -> TypeAdapter[Description]:
 
 
 def _refusal(error: ValidationError) -> RefusedError:
-    """Return the first fault. Only the key of its place is named, because the keys within a field may be patients."""
+    """Convert pydantic's first error. Only the top-level key is named, because nested keys may be patients."""
     first = error.errors()[0]
     key, *within = map(str, first["loc"])
     if key == "columns":

@@ -20,11 +20,11 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 
 KEY = "<key>"
-"""Stands for the field's key in the cause of a `FieldError`. Only the model knows which key has which type."""
+"""The placeholder for the field's key in the message of a `FieldError`."""
 
 
 class FieldError(ValueError):
-    """A value cannot be followed. The cause continues a sentence that begins with "dataset.json"."""
+    """A field has an invalid value. The cause continues a sentence that begins with "dataset.json"."""
 
     def __init__(self, cause: str, remedy: str = "") -> None:
         super().__init__(cause)
@@ -35,7 +35,7 @@ class FieldError(ValueError):
 
 
 def read_number(value: Any) -> int:
-    """Read 1, 1.0 or "1"."""
+    """Parse a whole number that is written like 1, 1.0 or "1", or raise a `FieldError`."""
     match = re.fullmatch(r"\s*(\d{1,5})(\.0*)?\s*", str(value))
     if match is None or int(match[1]) >= MOST_LABELS:
         raise FieldError(f"must use whole numbers from 0 to {MOST_LABELS - 1} in {KEY}")
@@ -128,7 +128,7 @@ def _labels(declared: Any) -> tuple[Labels, int]:
 
 
 def _paths(declared: Any, placeholder: str) -> tuple[PathPattern, ...]:
-    """Read one pattern, a list of them, or either for each channel or label."""
+    """Parse a path pattern, a list of patterns, or a mapping from channels or labels to patterns."""
     by_name = declared if isinstance(declared, dict) and declared else {"": declared}
     patterns = []
     for name, given in by_name.items():
@@ -159,7 +159,7 @@ def _level(declared: Any) -> int:
 
 
 def _cell_values(declared: Any) -> dict[str, dict[str, str]]:
-    """Read {"-1": "0"} for all columns, or {"Edema": {"-1": null}} for one."""
+    """Parse "cellValues": {"-1": "0"} applies to all columns, and {"Edema": {"-1": null}} to one."""
     form = '{"CELL": "CLASS"} or as {"COLUMN": {"CELL": "CLASS"}}'
     if not isinstance(declared, dict):
         raise _wrong_form(form)

@@ -23,7 +23,7 @@ def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
 
 
 def check_offered(folder: Folder, channels: Sequence[str]) -> None:
-    """Refuse channels that a data set does not know, unless it may lack them and has no other that could be meant.
+    """Refuse channels that a data set lacks, unless the job allows that and they cannot just be misnamed.
 
     Raises:
         RefusedError: MODALITY_MISSING, with the channels that were found.
@@ -57,7 +57,10 @@ def images_among(files: Sequence[Path]) -> list[Path]:
 
 
 def allow_missing(cases: Sequence[Case], channels: Sequence[str], unread: Sequence[Path]) -> list[Case]:
-    """Let each case lack channels, or else give it the `unread` images that bear its name or lie in its own folder."""
+    """Allow each case to lack channels, unless an `unread` image bears its name or lies in its own folder.
+
+    Such images may be misnamed channels, and become the case's `unread_images`.
+    """
     owners = defaultdict(set)
     for case in cases:
         for folder in {folder for path in case.image_files for folder in path.parents}:

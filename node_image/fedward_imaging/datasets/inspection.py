@@ -14,7 +14,7 @@ from fedward_protocol.reasons import RefusedError
 
 
 def inspect(root: Path, layout: str = "auto") -> Inspection:
-    """Check every case as training does, with all channels; of `files`, which only a program can read, count them."""
+    """Check every case as training does, with all channels. For the layout `files`, only count the files."""
     # nibabel and numpy name files in what they log.
     logging.disable(logging.CRITICAL)
     try:

@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Listed(Generic[T]):
-    """A case that a job uses, with its split and what was kept of it."""
+    """A case that a job uses, with its split. `kept` is the reader's result for its scan."""
 
     folder: Folder
     case: Case
@@ -39,7 +39,7 @@ class Split(Generic[T]):
         skipped: number of unusable cases.
         patients: the patient of each training case.
         notices: warnings about the data set.
-        test: empty without `data.testFraction`.
+        test: the test cases; empty without `data.testFraction`.
         names: for "validation" and "test", the name and the patient of each case.
         listed: the cases of all three splits.
         unclassified: by split, the cases that are counted, but have none of the job's classes and are in no other list.
@@ -59,7 +59,7 @@ class Split(Generic[T]):
 
 
 def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
-    """Return what was kept of the cases of each split, and report the cohort to the trainer agent.
+    """Return the reader's results for the cases of each split, and report the cohort to the trainer agent.
 
     A job's cohort decides once it is fixed. A new one takes the split of `checked`. A case of which the reader kept
     None is left out.

@@ -13,12 +13,12 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 def plain_channel(name: str) -> str:
-    """Return the name under which a case holds a channel: also without full-width letters or a full stop."""
+    """Return a channel's key in `Case.images`: its `channel_name`, in NFKC form and without a final full stop."""
     return channel_name(unicodedata.normalize("NFKC", name).strip().rstrip(".") or name)
 
 
 def distinct_channels(names: Iterable[str]) -> tuple[str, ...]:
-    """Spell a data set's channels, and append its position to a name that is taken: CT, CT gives ct, ct_1."""
+    """Normalise channel names, and append the position to a repeated name: CT, CT gives ct, ct_1."""
     channels: list[str] = []
     for position, name in enumerate(map(plain_channel, names)):
         while name in channels:
@@ -28,7 +28,7 @@ def distinct_channels(names: Iterable[str]) -> tuple[str, ...]:
 
 
 def wanted_channels(data: Data) -> tuple[str, ...]:
-    """Return the job's channels in our spelling.
+    """Return the normalised names of the job's channels.
 
     Raises:
         RefusedError: MODALITY_MISSING if a channel is named twice.
@@ -49,7 +49,7 @@ def missing_channels(absent: Iterable[str], own: Sequence[str], offered: Iterabl
 
 
 def normal_name(name: str) -> str:
-    """Return a case's name as it is compared: typed on another system, an umlaut has other bytes."""
+    """Normalise a case's name for comparison: in Unicode's NFC form, and without a NIfTI ending."""
     return stem_of(name) if ending_of(name) in NIFTI else unicodedata.normalize("NFC", name)
 
 

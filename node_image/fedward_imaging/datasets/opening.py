@@ -106,7 +106,7 @@ def find_labels(root: Path, layout: str) -> Folder:
 
 
 def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:
-    """Return a reader that keeps what `keep` makes of each scan. Of 2D images and volumes, it takes the commoner."""
+    """Return a reader that applies `keep` to each scan. If 2D images and volumes mix, only the majority is used."""
     return lambda folder: with_common_dimensions(check(folder, channels, keep, threads))
 
 
@@ -157,7 +157,7 @@ class Dataset:
         return cases
 
     def opt_outs_with_test_scans(self) -> Matches:
-        """Return `opt_outs`, with the patients whom a line means among the test scans, which only programs read."""
+        """Return `opt_outs`, extended by the matches among the listed test scans, which only programs read."""
         scans = self._test_scans()
         if not (scans and self.opt_outs.verdicts):
             return self.opt_outs
@@ -196,7 +196,7 @@ class Dataset:
         return CheckedDataset(self, [PlacedCase(each, patient, split) for each, patient, split in placed])
 
     def _test_scans(self) -> list[tuple[Case, str]]:
-        """Return the listed test scans that are no cases, each with its patient."""
+        """Return the listed test scans that are not among `folder.cases`, each with its patient."""
         known = {(case.name, case.image_files) for case in self.folder.cases}
         scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
         return list(zip(scans, group_cases(scans, self.selection.data.patient_pattern), strict=True))
@@ -219,7 +219,7 @@ class Dataset:
         return [is_enrolled and each is None for each, is_enrolled in zip(exclusions, self._is_enrolled, strict=True)]
 
     def _why_empty(self, exclusions: set[Exclusion | None]) -> tuple[str, str]:
-        """Return the cause and the remedy."""
+        """Return the cause and the remedy for a data set whose cases are all excluded."""
         if Exclusion.SET_ASIDE in exclusions:
             return "all cases are set aside", 'shorten "setAside" in dataset.json'
         if Exclusion.NO_CLASS in exclusions:

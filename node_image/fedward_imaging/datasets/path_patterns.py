@@ -17,7 +17,7 @@ CHANNEL = "channel"
 LABEL = "label"
 CLASS = "class"
 GROUPS = ("group", "group2", "group3")
-"""These only tell cases apart, as the folder of a study or a centre does."""
+"""The placeholders that only tell cases apart, such as the folder of a study or a centre."""
 PLACEHOLDERS = (CASE, PATIENT, SPLIT, CHANNEL, LABEL, CLASS, *GROUPS)
 
 Values = Mapping[str, str]
@@ -44,7 +44,7 @@ class PathPattern:
 
     Attributes:
         parts: fixed texts and wildcards, without the ending.
-        ending: that of the files, or "" for any image.
+        ending: the file ending that the pattern requires, or "" for any image.
         given: values that dataset.json gives all files of this pattern, such as their label.
     """
 
@@ -57,7 +57,7 @@ class PathPattern:
         """Read a pattern.
 
         Raises:
-            PatternError: it is malformed.
+            PatternError: the pattern is malformed.
         """
         text = text.strip().replace("\\", "/").removeprefix("./")
         if re.match(r"/|[A-Za-z]:/", text) or ".." in text.split("/"):
@@ -80,11 +80,11 @@ class PathPattern:
 
     @property
     def fixed_length(self) -> int:
-        """The number of characters that it spells out."""
+        """The number of literal characters in the pattern."""
         return len(self.ending) + sum(len(part) for part in self.parts if not _is_wildcard(part))
 
     def readings(self, path: str) -> list[Values]:
-        """Return the ways in which a path fits. In the first, earlier placeholders take as much as they can."""
+        """Return the placeholders' values for each way in which a path matches, the greediest match first."""
         if self.ending and ending_of(path) != self.ending:
             return []
         found = islice(_match(self.parts, stem_of(path), {}), _MOST_READINGS)

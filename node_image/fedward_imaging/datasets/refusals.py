@@ -1,4 +1,4 @@
-"""Refusals that the site can explain more fully than the hub may be told."""
+"""Refusals with a short message for the hub, and a fuller one that stays at the site."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ class OfferedDescription:
     """One way to read a folder, with the fields of dataset.json that describe it.
 
     Attributes:
-        cases: how many it gives; 0 if it has not been tried.
-        unlabelled: the number of further scans that it finds, which have no mask.
-        sample: the files of a few of its cases.
+        cases: the number of cases that the description gives; 0 if it has not been tried.
+        unlabelled: the number of further scans that have no mask.
+        sample: the files of a few of the cases.
     """
 
     meaning: str
@@ -53,7 +53,7 @@ class UndescribedError(ExplainedError):
     """A folder needs a description, because it has several readings or none.
 
     Attributes:
-        has_masks: it evidently has some.
+        has_masks: the folder evidently contains masks.
     """
 
     def __init__(
@@ -71,13 +71,13 @@ class UndescribedError(ExplainedError):
         self._suggest = suggest
 
     def narrow(self, select: Callable[[Iterable[OfferedDescription]], Iterable[OfferedDescription]]) -> None:
-        """Pass the descriptions through a function, once they are asked for."""
+        """Filter the offered descriptions with `select`, which runs only when `choices` is read."""
         suggest = self._suggest
         self._suggest = lambda: select(suggest())
 
     @cached_property
     def choices(self) -> list[OfferedDescription]:
-        """The descriptions to paste. Finding them takes time, which a folder that is classified instead can save."""
+        """The descriptions to paste into dataset.json. They are found on demand, because that takes time."""
         return list(self._suggest())
 
 
@@ -104,7 +104,7 @@ def with_example(refused: RefusedError, example: str) -> ExplainedError:
 
 
 def setting(key: str, value: object) -> str:
-    """Return a line of dataset.json."""
+    """Format a key and its value as a line of dataset.json."""
     return json.dumps({key: value}, ensure_ascii=False)[1:-1]
 
 
@@ -116,4 +116,4 @@ def competing(cause: str, settings: Iterable[str]) -> ExplainedError:
 
 
 Choice = OfferedDescription
-"""The name of this class up to 0.5."""
+"""The name of `OfferedDescription` up to 0.5."""

@@ -25,7 +25,7 @@ BRATS_REGIONS = {
 
 
 def region_names(data: Data) -> tuple[str, ...]:
-    """Return what is segmented, in the order of the network's outputs: sorted, as in a stored plan."""
+    """Return the names of the regions to segment, sorted as the network's outputs are."""
     return data.region_names
 
 
@@ -35,8 +35,8 @@ def region_codes(
     """Number the parts into which the job's regions divide a label map; part 0 is in no region.
 
     Args:
-        labels: the data set's, or a scan's legend.
-        data: the job's section.
+        labels: the labels of the data set, or a scan's legend.
+        data: the `data` section of the job's plan.
         may_list: whether an error may list the labels; one that is named after a file may name a patient.
 
     Returns:

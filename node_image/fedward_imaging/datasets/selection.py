@@ -17,7 +17,7 @@ class Selection:
     """The choices with which a data set is opened.
 
     Attributes:
-        data: A job's section. It gives the format, the pattern of patients and the sizes of the splits.
+        data: The `data` section of a plan. It gives the format, the pattern of patients and the sizes of the splits.
         seed: The seed of the split.
         task: The task whose labels are read. Without one, the targets decide, or else the content of the folder.
         targets: The columns to predict, each with its classes as far as they are listed.

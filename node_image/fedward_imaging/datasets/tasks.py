@@ -21,9 +21,9 @@ def find_labelled(root: Path, targets: Wanted | None, layout: str, task: BuiltIn
 
     Args:
         root: the data set's folder.
-        targets: the job's, each with its classes as far as it lists them.
-        layout: `data.format`.
-        task: by default the one that a job with these targets has.
+        targets: the job's targets, each with its classes as far as they are listed.
+        layout: the value of `data.format`.
+        task: the task whose labels are read; by default classification with targets, else segmentation.
 
     Raises:
         RefusedError: the folder has no cases for the task, or its description or tables cannot be followed.

@@ -1,4 +1,4 @@
-"""Present a data set's cases to its opt-outs and to a job's cohort."""
+"""Convert a data set's cases into the candidates that opt-outs and cohorts are matched with."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from fedward_protocol.plan import Data
 
 
 def candidate_of(case: Case, patient: str) -> Candidate:
-    """Return a case that has not been read, with all names by which an opt-out can mean it."""
+    """Return the cohort candidate for an unread case, with all names that an opt-out can use."""
     return Candidate(case.name, patient, "unused", aliases=(case.patient or "", *case.aliases), files=case.files)
 
 
 def checked_candidate(
     checked: Checked[Any], patient: str, split: str, *, is_listed_for_test: bool = False
 ) -> Candidate:
-    """Return a case that has been checked, with the split in which a new cohort would have it."""
+    """Return the cohort candidate for a checked case, with the split that a new cohort would give it."""
     return replace(
         candidate_of(checked.case, patient),
         part=cast("Part", split or "unused"),
@@ -36,7 +36,7 @@ def checked_candidate(
 
 
 def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice]:
-    """Warn about the lines that do not name exactly one patient. A notice counts lines, and names the held cases."""
+    """Warn about opt-out lines that do not name exactly one patient, and list the cases that they hold back."""
     notices = []
     for each in matches.objections():
         pairs = zip(folder.cases, case_patients(folder, data), strict=True)

@@ -16,15 +16,15 @@ from fedward_protocol.datasets.classes import class_name
 _FEWEST_PATIENTS = 3
 MANY_PATIENTS = 10
 _FEWEST_NAMED = 6
-"""Fewer folders without a number are rather classes or centres."""
+"""The fewest folders without numbers that can be patients. Fewer are more likely classes or centres."""
 _FEW_SCANS = 20
 _MOST_SCANS = 1000
-"""On average. A few folders are patients only with few scans each, and many only with at most this number."""
+"""The highest mean number of scans in a patient's folder. With few folders, `_FEW_SCANS` applies."""
 _PART = re.compile("part|batch|chunk")
 _PATIENT = re.compile(r"(p|pt|pat|patient|sub|subj|subject|participant|case)[\W_]*\d.*", re.IGNORECASE)
 _PERIOD = re.compile(r"([^\W\d_]+[\W_]*)?(19[89]|20[0-3])\d([\W_]?(0[1-9]|1[0-2]|q[1-4])|[\W_]\D+)?", re.IGNORECASE)
 _PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)(?=[\W_\d])\D*\d*\D*", re.IGNORECASE)
-"""A second number, as in site1_007, counts the centre's patients."""
+"""Matches the folder of a centre, such as site1. A name with a second number, such as site1_007, is a patient."""
 
 
 def are_parts(names: Sequence[str]) -> bool:
@@ -65,7 +65,7 @@ def grouping_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
 
 
 def joining_level(root: Path, cases: Sequence[Case], patients: Sequence[str]) -> int | None:
-    """Return a level whose folders may be patients, also by name, and hold cases that count as different ones."""
+    """Return a folder depth that looks like patients and would join cases of different `patients`, if any."""
     counts = _patient_counts(root, cases, may_be_named=True)
     paths = [(folders_of(root, case.files[0]), name) for case, name in zip(cases, patients, strict=True) if case.files]
     for level in sorted(counts, key=lambda level: (counts[level] < MANY_PATIENTS, level)):

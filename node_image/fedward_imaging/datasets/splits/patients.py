@@ -67,7 +67,7 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
     """Return the patient that dataset.json's map, or else its pattern, gives each case and then each test case.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if they fit no case.
+        RefusedError: DATASET_FORMAT_UNKNOWN if the map and the pattern fit no case.
     """
     cases = folder.cases + folder.test_cases
     pattern = description.patient_pattern
@@ -105,7 +105,7 @@ def describe_patients(folder: Folder, data: Data) -> str:
 
 
 def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[Case]:
-    """Join the patients of cases that have one patient in another reading of the same images."""
+    """Merge the patients of `cases` whose images belong to one patient in `others`."""
     earlier = {case.image_files: case.patient for case in others if case.images}
     named = [case for case in cases if case.patient]
     joined = iter(_join([case.patient or "" for case in named], [earlier.get(case.image_files) for case in named]))
@@ -116,7 +116,7 @@ def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[
 
 
 def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
-    """Warn about cases that a declaration misses or, without any, whose names look like visits of one patient."""
+    """Warn about cases without a declared patient or, if none is declared, about names that look like visits."""
     if pattern or any(case.patient for case in cases):
         missed = [case.name for case in cases if not case.patient and not _match(pattern or _BRATS_OR_BIDS, case.name)]
         message = "the pattern or map of patients misses cases, which count as one patient each"
@@ -130,7 +130,10 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
 
 
 def _counting_classes(cases: Sequence[Case]) -> set[str]:
-    """Return the names that only count the cases of a class: benign_7, or gg (7) if its whole folder is named so."""
+    """Return the names that are just a class and a number, such as benign_7, and so suggest no patient.
+
+    A name such as gg (7) counts too if all cases in its class folder have that prefix.
+    """
     stems = {case.name: match[1] for case in cases if (match := re.fullmatch(r"(\D+?)[\W_]+\d+\)?", case.name))}
     names = set()
     by_folder = defaultdict(list)
@@ -151,7 +154,7 @@ def is_about_folders(notice: Notice) -> bool:
 
 
 def shared_folder_notices(base: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Warn if folders like those of patients hold cases that count as different ones. Level 1 lies in `base`."""
+    """Warn if cases share a patient-like folder but count as different patients. Depths count from `base`."""
     level = joining_level(base, cases, group_cases(cases, None))
     return notice_about(
         [case.name for case in cases] if level else [],

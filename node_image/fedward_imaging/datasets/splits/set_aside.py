@@ -8,12 +8,12 @@ from fedward_protocol.datasets.notices import NoticeCode
 
 
 def set_aside(folder: Folder) -> frozenset[str]:
-    """Return the names of those cases that the folder still has."""
+    """Return the names under "setAside" in dataset.json that are cases of the folder."""
     return frozenset(_listed(folder)).intersection(case.name for case in folder.cases)
 
 
 def set_aside_notices(folder: Folder) -> list[Notice]:
-    """Warn about entries that name no case. It gives only their positions, because the patient may have withdrawn."""
+    """Warn about "setAside" entries that name no case, by position only, because the patient may have withdrawn."""
     found = set_aside(folder)
     positions = [str(position) for position, name in enumerate(_listed(folder), start=1) if name not in found]
     if not positions:

@@ -20,7 +20,7 @@ from fedward_protocol.reasons import RefusedError
 
 
 def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
-    """Return what the list of cases itself, dataset.json and the files with a split give.
+    """Return the patients and splits that the list of cases, dataset.json and the split files propose.
 
     Raises:
         RefusedError: a declaration fits no case, or two contradict each other.
@@ -43,9 +43,9 @@ def settle(
     """Add what the names of folders propose, resolve all proposals, and warn about folders that are not followed.
 
     Args:
-        folder: its cases with their labels.
-        description: if it lists the cases, folders propose nothing.
-        proposals: those of declarations and tables.
+        folder: the data set's cases with their labels.
+        description: the data set's dataset.json. If it lists the cases, folders propose nothing.
+        proposals: the proposals from declarations and tables.
         grouping: for each case, the folder that its layout takes for the patient even if it is not named like one.
 
     Raises:
@@ -79,7 +79,10 @@ def settle(
 
 
 def _is_described(folder: Folder, description: Description) -> bool:
-    """A labels.csv extends the list of dataset.json: the DICOM import puts scans with only a class in imagesTs."""
+    """Return whether dataset.json lists the cases, so that the names of folders imply nothing.
+
+    A labels.csv extends that list, because the DICOM import puts scans with only a class in imagesTs.
+    """
     has_own_table = folder.is_table_chosen and not description.tables
     return description.lists_cases or (folder.format in LISTED_FORMATS and (folder.has_masks or has_own_table))
 

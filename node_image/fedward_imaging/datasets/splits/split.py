@@ -30,7 +30,7 @@ class _Split(Enum):
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
-    """A case while it is being placed.
+    """A case's patient and provisional split while the data set is divided.
 
     Attributes:
         is_sound: the case could be read.

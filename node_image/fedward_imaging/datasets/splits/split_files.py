@@ -44,7 +44,7 @@ def declared_split(folder: Folder, description: Description) -> list[Proposal]:
     """Propose the split that the files beside dataset.json give. The root's split.json is read when dividing.
 
     Raises:
-        RefusedError: one cannot be followed, or trains on cases that another holds out.
+        RefusedError: a split file cannot be followed, or trains on cases that another holds out.
     """
     steps: list[tuple[str, Callable[[Sequence[Case]], Sequence[Case]]]] = []
     if folder.format not in LISTED_FORMATS and (lists := listed_splits(folder, description)):
@@ -105,7 +105,7 @@ def with_test_scans(folder: Folder, description: Description) -> Folder:
 
 
 def _read_lists(folder: Folder, description: Description) -> dict[str, tuple[set[str], list[str]]]:
-    """Return the cases of each list, and the names of its test scans that are no cases."""
+    """Return, for each split list in dataset.json, its known cases and the names of its unlabelled test scans."""
     lists = {key: description.document[key] for key in _LIST_SPLITS if description.document.get(key)}
     if TRAINING not in lists and isinstance(named := description.document.get("dataset"), dict):
         # nnU-Net's training list. The key also serves for free descriptions.
@@ -235,7 +235,7 @@ def _follow_table(path: Path, cases: Sequence[Case]) -> Sequence[Case]:
 
 
 def _declares_split(line: str) -> bool:
-    """Return whether a line is the header of a split, even a misspelt one, and no row that mentions a split bolus."""
+    """Return whether a line of meta.csv is a header with a split column, even a misspelt one."""
     return bool(_SPLIT_COLUMN.search(line) or ("split" in line.lower() and _ID_COLUMN.search(line)))
 
 

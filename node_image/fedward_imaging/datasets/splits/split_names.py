@@ -49,7 +49,7 @@ def is_container(name: str) -> bool:
 
 
 def split_of_text(text: str) -> str | None:
-    """Return the split of a text that is known to name one, which may also be short, as nnU-Net's Tr and Ts."""
+    """Return the split that a text names, accepting also short forms such as nnU-Net's Tr and Ts."""
     return split_named(text) or split_within(text) or _SHORT_SPLITS.get(caseless(text))
 
 

@@ -10,17 +10,17 @@ _LAST_PART = re.compile(r"(?<=.)[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
 """What follows the last separator, or one letter after a number."""
 _LETTERS_AFTER_NUMBER = re.compile(r"(?<=\d)[A-Za-z]{1,2}(?![A-Za-z\d])")
 _VISIT_LETTERS = ("a", "b", "c", "l", "r")
-"""These count visits or name splits."""
+"""The letters after a patient's number that count visits, or stand for left and right."""
 _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
 """A serial number has three characters or more, and is no year or date."""
 _TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")
 """A barcode of The Cancer Genome Atlas begins with the centre and the patient."""
 _MOST_VISITS = 20
-"""Larger groups whose common name has no number are rather centres or diagnoses than patients."""
+"""The most visits of one patient. A larger group of similar names is more likely a centre or a diagnosis."""
 
 
 def suspected_visits(names: Sequence[str]) -> list[str]:
-    """Return the names that share their patient's part with another, in order."""
+    """Return the sorted names of the cases that seem to share a patient with another case."""
     barcodes = {name: match[0] for name in names if (match := _TCGA_PATIENT.search(name))}
     sizes = Counter(barcodes.values())
     repeated = [name for name, patient in barcodes.items() if sizes[patient] > 1]
