@@ -115,6 +115,12 @@ def decide(seen: ObservedDatasets) -> InspectionDecision:
     )
 
 
+def refused_result(dataset: Dataset, refusal: str, seen: ObservedDatasets) -> InspectedDataset:
+    """Return the result for a dataset whose inspection the API server has refused with the message `refusal`."""
+    empty = InspectedDataset(name=dataset.name, basis=basis_of(dataset, seen.inspect, seen.min_cases))
+    return _held(dataset, _failed(empty, explain_refusal(refusal), show_time(seen.now)), seen)
+
+
 def _held(dataset: Dataset, result: InspectedDataset, seen: ObservedDatasets) -> InspectedDataset:
     before = seen.before.get(dataset.name)
     last = before.last_statistics if before else None
@@ -372,7 +378,8 @@ class PolicyReconciler:
     async def _inspect(
         self, policy: PolicyView, spec: SitePolicySpec
     ) -> tuple[tuple[InspectedDataset, ...], float | None]:
-        decision = decide(self._observe(policy, spec))
+        seen = self._observe(policy, spec)
+        decision = decide(seen)
         for job in decision.delete:
             await self._client.delete(kinds.JOB, job.namespace, job.name, job.uid)
         if decision.start is None:
@@ -389,8 +396,7 @@ class PolicyReconciler:
             if not error.is_final:
                 raise
             _log.warning("an inspection was refused", extra={"dataset": decision.start.name, "error": str(error)})
-            empty = InspectedDataset(name=decision.start.name, basis=basis)
-            failed = _failed(empty, explain_refusal(error.message), show_time(self._now()))
+            failed = refused_result(decision.start, error.message, seen)
             return tuple(failed if each.name == failed.name else each for each in decision.results), decision.again_s
         return decision.results, decision.again_s
 

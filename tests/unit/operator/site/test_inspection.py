@@ -8,11 +8,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource, stored
 
-from fedward_operator.api.policy import Dataset, InspectedDataset, SitePolicySpec
+from fedward_operator.api.policy import Dataset, InspectedDataset, LastStatistics, SitePolicySpec
 from fedward_operator.conditions import Finding, StatusWriter, show_time
 from fedward_operator.kube.kinds import SITE_POLICY
 from fedward_operator.pods import JobView, view_pod
-from fedward_operator.site.inspection import ObservedDatasets, PolicyReconciler, basis_of, datasets_condition, decide
+from fedward_operator.site.inspection import (
+    ObservedDatasets,
+    PolicyReconciler,
+    basis_of,
+    datasets_condition,
+    decide,
+    refused_result,
+)
 from fedward_operator.site.membership import offer_of
 from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem
 
@@ -227,3 +234,12 @@ def test_an_inspection_that_waits_in_the_hospitals_queue_has_not_failed_to_start
         for is_queued in (True, False)
     ]
     assert reasons == ["Waiting", "NotStarted"]
+
+
+def test_a_refused_inspection_keeps_the_statistics_that_the_next_ones_are_compared_with():
+    last = LastStatistics(basis=BASIS, packed="e30=", patients=9, opted_out=0, held=False)
+    before = counted(hours=25).model_copy(update={"last_statistics": last})
+
+    result = refused_result(BRATS, "exceeded quota", seen([before]))
+
+    assert (result.cases, result.last_statistics) == (None, last)
