@@ -19,6 +19,7 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     scores = (each.model_dump() | {"mean_without": " ".join(each.mean_without)} for each in scores_of(result))
     write_csv(folder / "scores.csv", Score.model_fields, (each.values() for each in scores))
     fields = [name for name in SiteResult.model_fields if name != "metrics"]
+    fields.sort(key=lambda name: name in ("traits", "validation_fold"))  # the columns of 0.5 keep their places
     write_csv(folder / "sites.csv", fields, (_site(site, fields) for site in result.sites))
     write_csv(folder / "rounds.csv", ("round", "split", "site", "metric", "value"), _rounds(records))
     _write_subgroups(folder / "subgroups.csv", result)
