@@ -107,8 +107,6 @@ def predict_all(
         print_line(console, f"warning: {warning}")
     found.show(console, channels)
     predictor = _load(model, labels, console)
-    for warning in predictor.warnings:
-        typer.echo(f"warning: {warning}")
     algorithm = identify(model.weights)
     output.begin()
 
@@ -123,7 +121,7 @@ def predict_all(
     are_synthetic = all(map(is_synthetic, inputs))
     values = show_values(labels.values)
     facts = {"files": found.files, "channels": ", ".join(channels), "label values": f"{values} (from {labels.source})"}
-    warnings = [*predictor.warnings, *labels.warnings, *predictor.assumptions, *found.omissions]
+    warnings = [*labels.warnings, *predictor.assumptions, *found.omissions]
     page.write(output.page, facts, warnings, predictor.gaps, is_synthetic=are_synthetic)
 
     for assumption in predictor.assumptions:

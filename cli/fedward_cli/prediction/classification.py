@@ -46,8 +46,6 @@ def predict(model: TrainedModel, options: Options) -> bool:
         typer.echo(printable(line))
     found.show(console, model.plan.data.modalities)
     predictor = _load(model, console)
-    for warning in predictor.warnings:
-        typer.echo(f"warning: {warning}")
 
     header = ["case", *_columns(model.plan.data.targets or ()), "scan", "note"]
     written = 0

@@ -57,7 +57,6 @@ class Predictor:
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
-        warnings: warnings about the model itself, as opposed to a scan.
 
     Raises:
         RefusedError: NETWORK_INVALID if the weights are not those of this model, or the backbone is not available.
@@ -94,7 +93,6 @@ class Predictor:
             network.load_state_dict({name: torch.from_numpy(values) for name, values in own.items()})
             self._logits = lambda pictures: self._device.run(network, partial(network_logits, network, pictures))
             self._check = ScanCheck.of_profiles(own, plan, weights, warn)
-        self.warnings = self._check.warnings
         self.gaps = self._check.gaps
 
     @property

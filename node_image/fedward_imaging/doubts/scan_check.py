@@ -33,12 +33,10 @@ class ScanCheck:
     Attributes:
         ratio: returns a scan's distance from the training scans, divided by its limit; None if it cannot be checked.
         gaps: what the user must be told, because the check is missing or weaker than usual.
-        warnings: warnings about the model's profile, as opposed to a scan.
     """
 
     ratio: Callable[[Any], float] | None
     gaps: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
 
     @classmethod
     def impossible(cls, cause: str) -> ScanCheck:

@@ -90,7 +90,6 @@ class Predictor:
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
-        warnings: warnings about the model itself, as opposed to a scan.
         assumptions: what had to be assumed about the scans so far.
 
     Raises:
@@ -110,7 +109,6 @@ class Predictor:
         self._painted = [(regions.index(label.region), label) for label in label_values]
         self._limits = limits_of(self._network, plan)
         self._check = ScanCheck.of_profiles(read_profiles(self._network), plan, weights, warn)
-        self.warnings = self._check.warnings
         self.gaps = self._check.gaps
         if others := [label.region for label in label_values if label.region not in self._limits.confidence]:
             self.gaps += (
