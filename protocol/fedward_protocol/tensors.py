@@ -175,6 +175,12 @@ class Layout:
         return tuple(lay_out(self, each) for lay_out in (Layout.encoded, _with_named_encoding) for each in _DTYPES)
 
     @property
+    def metadata(self) -> Mapping[str, str]:
+        """The header's free text by key."""
+        found = _HEADER.validate_json(self.header[8:]).get("__metadata__")
+        return found if isinstance(found, dict) else {}
+
+    @property
     def has_room_for_covariance(self) -> bool:
         """Whether the model has the scan profile of version 0.5."""
         return SCAN_PROFILE in self.offsets and self.spec(SCAN_PROFILE).size == COVARIANCE_PROFILE_LENGTH
@@ -274,13 +280,13 @@ def writing(path: Path, layout: Layout) -> Iterator[TensorWriter]:
         writer.digest()  # refuses an incomplete file
 
 
-def write_tensors(path: Path, tensors: Mapping[str, Values]) -> FileDigest:
+def write_tensors(path: Path, tensors: Mapping[str, Values], metadata: Mapping[str, str] | None = None) -> FileDigest:
     """Write whole fp32 tensors.
 
     Raises:
         RefusedError: STORAGE_FULL.
     """
-    layout = Layout.of(TensorSpec(name, "F32", np.shape(values)) for name, values in tensors.items())
+    layout = Layout.of((TensorSpec(name, "F32", np.shape(values)) for name, values in tensors.items()), metadata)
     with writing(path, layout) as writer:
         for spec in layout.specs:
             writer.write(np.asarray(tensors[spec.name]))

@@ -12,6 +12,7 @@ from tests.process.test_signed_study import files_naming
 from tests.unit.imaging.classification.factories import published_backbone
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.site_copy import read_folder
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.records import read_result
 from fedward_node.gateway.audit import read_records
@@ -19,6 +20,7 @@ from fedward_protocol.datasets.cohort import Cohort, pseudonym
 from fedward_protocol.datasets.patient_split import validation_patients
 from fedward_protocol.files import digest_file
 from fedward_protocol.kept_models import list_models
+from fedward_protocol.tensors import read_tensors, write_tensors
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
 
@@ -125,6 +127,7 @@ def test_one_command_lists_and_erases_a_patient_and_keeps_the_others(run, tmp_pa
     ask = ("audit", "patient", f"--from={folder.out}")
     listed = fedward(*ask, ERASED)
     assert read_result(folder.out).model.digest[:12] in listed
+    assert f"delivered the model {read_result(folder.out).model.announced_digest[:12]}" in listed
     assert ("trainers/north/cases.csv" in listed, table in files_naming(folder.out, ERASED)) == (True, True)
 
     fedward(*ask, f"{ERASED}left", "--erase")
@@ -139,6 +142,25 @@ def test_one_command_lists_and_erases_a_patient_and_keeps_the_others(run, tmp_pa
         for name, file in receipt.files.items():
             assert digest_file(store / receipt.plan_digest / name).digest.hex() == file.sha256
     assert "Nothing was erased" in fedward(*ask, "Patient99", "--erase", code=1)
+
+
+def test_a_site_without_the_weights_takes_the_researchers_file_or_the_announced_one(run, tmp_path):
+    state = shutil.copytree(run.gateway("north"), tmp_path / "state")
+    model = read_result(run.out).model
+    receipt = next(each for each in list_models(state / "models").models if each.model.sha256 == model.announced_digest)
+    announced = (state / "models" / receipt.plan_digest / "model.safetensors").rename(tmp_path / "announced")
+    get = ("models", "get", receipt.plan_digest, f"--from={state}")
+    for weights in (announced, run.model):
+        fedward(*get, f"--weights={weights}", f"--out={tmp_path / 'copy'}")
+        assert digest_file(read_folder(tmp_path / "copy")[1]).digest.hex() == model.digest
+
+    damaged, other = tmp_path / "damaged", tmp_path / "other"
+    damaged.write_bytes(run.model.read_bytes()[:-1] + b"\x01")
+    write_tensors(other, {name: values + 1 for name, values in read_tensors(announced).items()})
+    fedward("models", "strip", other, f"--out={tmp_path / 'stripped'}")
+    for weights in (damaged, tmp_path / "stripped"):
+        fedward(*get, f"--weights={weights}", f"--out={tmp_path / 'refused'}", code=2)
+    assert not (tmp_path / "refused").exists()
 
 
 def test_the_manual_lists_every_file_that_a_job_leaves_and_those_that_name_patients(run):

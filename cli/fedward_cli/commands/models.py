@@ -69,7 +69,7 @@ def get(
 
     Exits with 1 if the hospital's local layers are missing; the other files are still written.
     """
-    from fedward_cli.folders.site_copy import read_plan, write_folder
+    from fedward_cli.folders.site_copy import is_stripped_copy, read_plan, write_folder
     from fedward_cli.models.listing import choose_model
     from fedward_cli.models.stores import open_store
     from fedward_cli.models.summary import describe
@@ -80,6 +80,11 @@ def get(
     receipt = write_folder(store, choose_model(store.listing().models, name), out, weights)
     write_page(out / LABELS, read_plan(out), receipt.site, out)
     typer.echo(printable("\n".join(describe(receipt, out))))
+    if weights and is_stripped_copy(weights, receipt):
+        warn(
+            f"warning: {weights} is intact and names this model as its original, but only the researcher's word shows "
+            "that it has the weights that this site scored; to rule out other weights, ask for `fedward models resend`"
+        )
     if receipt.needs_local and LOCAL not in receipt.files:
         warn("error: the model is incomplete: the trainer has not handed over its values of model.local; see its log")
         raise typer.Exit(FAILED)

@@ -10,7 +10,7 @@ from typing import IO, Protocol
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.stripping import strip_weights
+from fedward_cli.folders.stripping import original_digest, strip_weights
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.kept_models import CASES, FILES, LABELS, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
@@ -22,7 +22,6 @@ SITE_MODEL = "site-model.safetensors"
 """The delivered model with this site's values of `model.local`."""
 
 _AGAIN = "run `fedward models get` again"
-_RESEND = "for a classifier's linear head, ask for `fedward models resend` or the folder `bundle` instead"
 
 
 class KeptFiles(Protocol):
@@ -40,7 +39,8 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
     Args:
         receipt: The receipt of the model to copy.
         out: A new or empty folder, or an earlier copy of this model.
-        weights: A file with the delivered model, to copy in place of the store's weights.
+        weights: A file with the delivered model, to copy in place of the store's weights. For a linear head, this
+            may also be the stripped copy that the researcher has.
 
     Raises:
         InputError: The folder is in use, or a file is missing or damaged.
@@ -55,13 +55,14 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
             if name == MODEL and weights is not None:
                 with weights.open("rb") as source:
                     shutil.copyfileobj(source, file)
-            else:
-                store.copy(receipt, name, file)
+                file.flush()
+                if not (_is_exact_head(out) or _matches(Path(file.name), receipt.model)):
+                    raise _other_weights(receipt, weights)
+                continue
+            store.copy(receipt, name, file)
             file.flush()
             if not _matches(Path(file.name), receipt.files[name]):
-                remedy = "use a backup with --from"
-                if name == MODEL and not _is_exact_head(out):
-                    remedy = "add --weights with the researcher's copy"
+                remedy = "add --weights with the researcher's copy" if name == MODEL else "use a backup with --from"
                 raise InputError(f"{name} is damaged in the site's store: it has another SHA-256; {remedy}")
     if CASES in receipt.files:
         _quote_formulas(out / CASES)
@@ -111,16 +112,24 @@ def _is_exact_head(folder: Path) -> bool:
 
 
 def _check_weights(receipt: Receipt, weights: Path | None) -> None:
-    wanted = f"ask the researcher for {MODEL} from `fedward report {receipt.job.name}`"
     if weights is None and MODEL not in receipt.files:
         cause = receipt.problem or "the transfer has not ended"
-        raise InputError(
-            f"the site has not received the weights ({cause}); {wanted}, and add --weights FILE; {_RESEND}"
-        )
-    if weights is not None and not _matches(weights, receipt.model):
-        raise InputError(
-            f"--weights {weights}: is no file with the SHA-256 {receipt.model.sha256}; {wanted}; {_RESEND}"
-        )
+        raise InputError(f"the site has not received the weights ({cause}); {_ask(receipt)}, and add --weights FILE")
+    if weights is not None and not (_matches(weights, receipt.model) or is_stripped_copy(weights, receipt)):
+        raise _other_weights(receipt, weights)
+
+
+def is_stripped_copy(weights: Path, receipt: Receipt) -> bool:
+    """Return whether a file is intact, and names the announced model as its original."""
+    return original_digest(weights) == receipt.model.sha256
+
+
+def _other_weights(receipt: Receipt, weights: Path) -> InputError:
+    return InputError(f"--weights {weights}: is no file with the SHA-256 {receipt.model.sha256}; {_ask(receipt)}")
+
+
+def _ask(receipt: Receipt) -> str:
+    return f"ask the researcher for {MODEL} from `fedward report {receipt.job.name}`"
 
 
 def _is_usable(out: Path, receipt: Receipt) -> bool:

@@ -15,6 +15,7 @@ from fedward_cli.cluster.kubectl import ClusterError, kubectl
 from fedward_cli.cluster.trainer_states import TrainerState, trainer_states
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
+from fedward_cli.folders.stripping import original_digest
 from fedward_cli.local.cohorts import earlier_runs, key_file
 from fedward_cli.local.erasure import SiteFiles
 from fedward_imaging.importing.erasure import copies_in, state_folders
@@ -25,6 +26,7 @@ from fedward_node.gateway.records import uses_of
 from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
+from fedward_protocol.files import digest_file
 from fedward_protocol.reasons import RefusedError
 
 _CAVEAT = "Spell the name exactly as in the data set. Jobs without a cohort may have used the patient too."
@@ -192,6 +194,8 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
             may_have_read = held[site] or uses[site]["uses"] or not uses[site]["keys"]
             if may_have_read and (unsearched := files.of_own_program()):
                 answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
+    if any(each["uses"] for each in uses.values()):
+        answer.lines += _stripped_model(folder)
     _add_earlier_runs(answer, folder, name)
     return answer
 
@@ -238,6 +242,15 @@ def _in_import(folder: Path, patient: str, answer: Answer, *, erase: bool) -> li
         answer.obstacles.append(f"the import {folder} may still have their real name: {error}")
         return []
     return list(_by_folder((copy.path.relative_to(folder.parent), copy.content) for copy in copies))
+
+
+def _stripped_model(folder: Folder) -> list[str]:
+    """Return a line that links the run's model file to the digest in the sites' records, if the two differ."""
+    original = original_digest(folder.model)
+    if original is None:
+        return []
+    own = digest_file(folder.model).digest.hex()
+    return [f"{folder.model} is the stripped copy of the model {original[:12]}, and has the SHA-256 {own[:12]}"]
 
 
 def _add_earlier_runs(answer: Answer, folder: Folder, name: str) -> None:
