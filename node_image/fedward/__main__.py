@@ -20,7 +20,9 @@ from pathlib import Path
 
 from fedward import working_folder
 from fedward.client import VARIABLE, DivergedError, job
+from fedward.crash_place import find_place, write_place
 from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
+from fedward_protocol.bundle import BUNDLE_FOLDER
 from fedward_protocol.files import is_full
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -46,9 +48,14 @@ def main(arguments: list[str]) -> None:
             runpy.run_path(program, run_name="__main__")
         else:
             runpy.run_module(program, run_name="__main__", alter_sys=True)
+    except SystemExit as ended:
+        if ended.code and VARIABLE in os.environ:
+            _store_place(ended, program)
+        raise
     except Exception as error:
         if VARIABLE not in os.environ:  # no training program, so no agent reads the reason
             raise
+        _store_place(error, program)
         refused = explain(error)
         is_final = isinstance(error, RefusedError | ImportError | SyntaxError | BdbQuit) and not isinstance(
             error, DivergedError
@@ -59,6 +66,11 @@ def main(arguments: list[str]) -> None:
         if not file.exists():  # of several processes, the first one has the cause
             file.write_text(json.dumps(failure))
         raise
+
+
+def _store_place(error: BaseException, program: str) -> None:
+    code = Path(program).parent if program.endswith(".py") else job().state / BUNDLE_FOLDER
+    write_place(Path(os.environ[VARIABLE]).parent, find_place(error, code))
 
 
 def explain(error: Exception) -> RefusedError:

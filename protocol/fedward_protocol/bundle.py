@@ -13,6 +13,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_NBYTES = 1 << 20
 """The most code in a job: what the API server accepts in a ConfigMap."""
+BUNDLE_FOLDER = "bundle"
+"""Where a trainer writes the job's bundle, in its program's state folder."""
 
 
 def read_bundle(folder: Path) -> dict[str, str]:

@@ -139,6 +139,8 @@ class JobToken(Frozen):
     evaluation: EvaluationLimits | None = Field(None, exclude_if=lambda value: value is None)
     exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
     """The measures of the trainer's throughput that the gateway may send to the hub."""
+    crash_place: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether the policy lets the gateway send the place at which the job's code crashed."""
     approval: Approval | None = Field(None, exclude_if=lambda value: value is None)
     bandwidth: Bandwidth | None = Field(None, exclude_if=lambda value: value is None)
     keep_models: int | None = Field(None, ge=0, exclude_if=lambda value: value is None)

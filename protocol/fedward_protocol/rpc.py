@@ -9,7 +9,9 @@ from typing import Any, NoReturn, cast
 import grpc
 from grpc_health.v1 import health, health_pb2_grpc
 
+from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.pki import CertificateFolder, Credentials, Identity
+from fedward_protocol.plan import Model
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -178,6 +180,12 @@ def to_message(error: RefusedError) -> pb.Refusal:
 def from_message(message: pb.Refusal) -> RefusedError:
     """Return the error in a message; a code that is unknown to this version becomes MALFORMED."""
     return _from_code(message.reason, message.message)
+
+
+def crash_place(failure: pb.Refusal, model: Model) -> CrashPlace | None:
+    """Return the place in a site's failure, if it has one that fits the job's code."""
+    place = CrashPlace(failure.crash.exception, failure.crash.file, failure.crash.line)
+    return place if failure.reason == Reason.TRAINING_FAILED and place.is_in(model) else None
 
 
 def status_of(reason: Reason) -> grpc.StatusCode:

@@ -9,7 +9,7 @@ from functools import partial
 
 from fedward_protocol.datasets.traits import known_traits
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.rpc import SUPPORTED, negotiate, peer_identity, to_message
+from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, to_message
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -191,4 +191,5 @@ def _failed(site: str, failure: pb.Refusal, state: JobState, now: float) -> even
     # A newer site may send reasons that are unknown here. A site cannot report SITE_REVOKED: only the hub revokes.
     is_known = failure.reason in Reason.__members__.values() and failure.reason != Reason.SITE_REVOKED
     reason = Reason(failure.reason) if is_known else Reason.TRAINING_FAILED
-    return events.SiteFailed(at=now, site=site, reason=reason, message=failure.message[:_LONGEST_TEXT])
+    crash = str(crash_place(failure, state.plan.model) or "")
+    return events.SiteFailed(at=now, site=site, reason=reason, message=failure.message[:_LONGEST_TEXT], crash=crash)

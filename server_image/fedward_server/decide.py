@@ -254,7 +254,11 @@ def _delivery(state: JobState, arrived: Mapping[str, float], away: Mapping[str, 
 
 
 def _quorum_lost(state: JobState, left: int, now: float) -> events.JobFailed:
-    gone = ", ".join(f"{name} ({site.reason_gone})" for name, site in state.sites.items() if site.reason_gone)
+    gone = ", ".join(
+        f"{name} ({site.reason_gone}: {site.crash})" if site.crash else f"{name} ({site.reason_gone})"
+        for name, site in state.sites.items()
+        if site.reason_gone
+    )
     message = (
         f"{left} of {len(state.plan.training_sites)} sites are left, the quorum is {state.plan.rounds.quorum}: {gone}"
     )

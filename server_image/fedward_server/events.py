@@ -98,6 +98,8 @@ class SiteFailed(Event):
     site: str
     reason: Reason
     message: str
+    crash: str = Field("", exclude_if=lambda value: not value)
+    """Where the site's program failed, if its hospital has sent that."""
 
 
 class SiteDismissed(Event):

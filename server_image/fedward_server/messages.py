@@ -306,6 +306,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         state=site_state(state, connections, name),
         round=connection.progress.round if connection.progress is not None else state.round,
         reason=site.reason_gone or "",
+        crash=site.crash,
         last_seen=connection.seen_at,
         metrics=metrics_map({metric: site.metrics[metric] for metric in shown}),
         bytes_up=connection.bytes_up,

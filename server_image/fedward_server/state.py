@@ -63,6 +63,11 @@ class Site:
             return Reason.SITE_REVOKED
         return self.failure.reason if self.failure is not None else None
 
+    @property
+    def crash(self) -> str:
+        """Where the site's program failed, if that is why it is gone and the place is known."""
+        return self.failure.crash if self.failure is not None and not self.is_dismissed else ""
+
 
 @dataclass(frozen=True, slots=True)
 class Masking:

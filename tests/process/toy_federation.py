@@ -14,6 +14,34 @@ PROGRAM = Path(__file__).parent / "toy_program.py"
 PAUSING_PROGRAM = PROGRAM.with_name("pausing_program.py")
 SITES = ("east", "north", "south")
 
+PROJECT = {
+    PROGRAM.name: PROGRAM.read_text(),
+    "saving.__init__.py": '"""A package of the program."""\n',
+    "saving.checkpoint.py": """import numpy as np
+
+
+def save(model, name):
+    np.save("checkpoint.npy", model[name])
+""",
+    "train.py": """import sys
+
+import toy_program
+from saving.checkpoint import save
+
+
+def work(model, site, task):
+    save(model, sys.argv[1])
+    return toy_program.work(model, site, task)
+
+
+toy_program.main(work)
+""",
+}
+"""A ConfigMap's data: the toy program with a package, which saves the tensor that the program's argument names."""
+SAVING = {"configMap": "code", "entry": "train.py", "args": ["b"]}
+CRASHING = SAVING | {"args": ["missing"]}
+CRASH = "KeyError in saving/checkpoint.py, line 5"
+
 JOB = """
 apiVersion: fedward.io/v1alpha1
 kind: FederatedJob

@@ -77,7 +77,7 @@ def of_job(job: Object) -> Progress:
                 site["name"],
                 site["state"],
                 site.get("reason", ""),
-                site.get("message", ""),
+                site.get("crash") or site.get("message", ""),
                 (site.get("metrics") or {}).get(metric),
                 round=site.get("round", 0),
                 evaluated_round=site.get("evaluatedRound"),

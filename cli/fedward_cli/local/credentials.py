@@ -68,6 +68,7 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
             min_cases=policy.privacy.min_cases,
             evaluation=policy.privacy.evaluation,
             exports=policy.export.metrics,
+            crash_place=bool(policy.export.crash_place),
             bandwidth=policy.bandwidth,
             # The run's folder has the model already, but not the sites' local layers.
             keep_models=policy.keep_models if plan.model.local else policy.keep_models or 0,

@@ -135,13 +135,16 @@ def account_of(
 def allowance_of(plan: Plan, site: str, policy: SitePolicySpec | None) -> Allowance:
     """Return what the gateway will enforce; without a policy, the job's own protection."""
     privacy = policy.privacy if policy else Privacy()
+    export = policy.export if policy else Exported()
     return Allowance.of(
         plan,
         site,
         min_cases=privacy.min_cases,
         required_filters=privacy.required_filters,
         limits=privacy.evaluation,
-        exports=(policy.export if policy else Exported()).metrics,
+        exports=export.metrics,
+        crash_place=bool(export.crash_place),
+        has_budget=privacy.budget is not None or privacy.patient_budget is not None,
     )
 
 

@@ -14,6 +14,7 @@ from fedward_cli.report.rendering import render
 from fedward_cli.study.audit_protection import Protection
 from fedward_cli.study.pages import plain
 from fedward_node.gateway.audit import Verdict, read_records
+from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.files import write_file
 from fedward_protocol.privacy.loss import Loss
 from fedward_protocol.spreadsheets import csv_text
@@ -204,7 +205,8 @@ def _sentence(event: str, facts: Facts) -> str | None:
             volume = ", with the trainer's volume" if facts.get("volume") else ""
             return f"Copies of patients' data were erased{who}{volume}. Cause: {facts['cause']}."
         case "failure":
-            return f"The site failed{why}."
+            sent = f" The hub received the place: {CrashPlace(**facts['crash'])}." if "crash" in facts else ""
+            return f"The site failed{why}.{sent}"
         case "model_received":
             return "The finished model was received."
     return None

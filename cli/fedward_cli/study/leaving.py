@@ -10,6 +10,7 @@ from fedward_cli.privacy.wording import summed_sites
 from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND
 from fedward_node.gateway.quota import most_updates, most_validations, planned_validations
 from fedward_protocol.classifier import has_exact_head
+from fedward_protocol.crashes import MOST_REPORTS, most_bits
 from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy.score_noise import noisy_metrics
@@ -79,6 +80,13 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         "describes no patient",
         ("traits",),
     )
+    if allowance.has_crash_place:
+        yield Leaving(
+            "Where the foreign code crashed: the error's type, a file of the job, a line number",
+            f"at most {_times(MOST_REPORTS)}",
+            f"no free text; it can tell a fact of one case, or carry {most_bits(plan.model)} bits of the code's choice",
+            ("crash",),
+        )
     exported = "".join(f", {_EXPORTS[name]}" for name in sorted(allowance.exports))
     yield Leaving(
         f"Progress, timing, error codes, your filters and spent ε{exported}",

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 
+from fedward_protocol.crashes import code_lines
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
 from fedward_protocol.label_check.schedule import is_private
@@ -76,6 +77,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Evaluation.test": _audited("evaluation", "split"),
     "Refusal.reason": _audited("failure", "reason"),
     "Refusal.message": Rule.CHOSEN,
+    "Refusal.crash": _audited("failure", "crash"),
     "MaskingPost.round": Rule.CHOSEN,
     "MaskingPost.step": Rule.CHOSEN,
     "MaskingPost.data": Rule.CHOSEN,
@@ -133,6 +135,7 @@ class Allowance:
         has_scores: false if the policy requires noise that the job lacks.
         subgroups: the columns of the job that the policy lists, with the job's values.
         has_label_check: a code and means from the check of labels leave with the scores.
+        has_crash_place: the type of an exception, and a file and a line of the job's code, leave with a failure.
     """
 
     min_cases: int
@@ -149,6 +152,7 @@ class Allowance:
     has_scores: bool = True
     subgroups: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     has_label_check: bool = False
+    has_crash_place: bool = False
 
     @classmethod
     def of(
@@ -160,6 +164,8 @@ class Allowance:
         required_filters: Sequence[Filter],
         limits: EvaluationLimits | None,
         exports: Collection[Export],
+        crash_place: bool = False,
+        has_budget: bool = False,
     ) -> Allowance:
         """Combine a job with the settings of a site's policy."""
         limits = limits or EvaluationLimits()
@@ -171,6 +177,8 @@ class Allowance:
             secret.add("casesPerSecond")
         has_valid_noise = not any(score_noise.conflicts(plan))
         allows_more_than_means = limits.intervals and limits.max_metrics != 0 and limits.max_epsilon is None
+        # A program chooses the line at which it fails, and no ε covers that choice.
+        counts_privacy_loss = has_budget or limits.max_epsilon is not None or is_private(plan, required_filters)
         return cls(
             min_cases=min_cases,
             has_updates=not plan.is_external(site),
@@ -188,6 +196,7 @@ class Allowance:
             has_label_check=plan.model.is_built_in
             and allows_more_than_means
             and not is_private(plan, required_filters),
+            has_crash_place=crash_place and not counts_privacy_loss and bool(code_lines(plan.model)),
         )
 
     @classmethod
@@ -200,6 +209,8 @@ class Allowance:
             required_filters=token.required_filters,
             limits=token.evaluation,
             exports=token.exports,
+            crash_place=token.crash_place,
+            has_budget=token.budget is not None or token.patient_budget is not None,
         )
 
 

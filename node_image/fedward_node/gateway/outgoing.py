@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
@@ -13,12 +13,16 @@ from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.noisy_scores import NoisyReleases, take_cases
+from fedward_node.gateway.quota import Quota
 from fedward_node.gateway.subgroups import ExactSubgroups
 from fedward_node.gateway.terms import terms_of
+from fedward_protocol import rpc
+from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
 _log = logging.getLogger(__name__)
@@ -62,7 +66,9 @@ class Outgoing:
         cohorts: Cohorts | None,
         noisy: NoisyReleases | None = None,
         subgroups: ExactSubgroups | None = None,
+        quota: Quota | None = None,
     ) -> None:
+        self._quota = quota
         self._subgroups = subgroups
         self._noisy = noisy
         self._cohorts = cohorts
@@ -179,5 +185,20 @@ class Outgoing:
     async def _failure(self, received: pb.Refusal) -> pb.SiteMessage:
         failure = egress.failure(received)
         _log.error("the trainer cannot take part; its log has the details", extra={"reason": failure.reason})
-        await self._audit.write("failure", self._token, reason=failure.reason)
+        facts = {}
+        if place := self._crash_place(received):
+            facts["crash"] = asdict(place)
+            failure.crash.CopyFrom(pb.CrashPlace(**asdict(place)))
+        await self._audit.write("failure", self._token, reason=failure.reason, **facts)
         return pb.SiteMessage(failure=failure)
+
+    def _crash_place(self, received: pb.Refusal) -> CrashPlace | None:
+        """Return the place of a crash if it may leave. The failure leaves in any case, or the hub would wait."""
+        place = rpc.crash_place(received, self._plan.model) if self._allowance.has_crash_place else None
+        if place is None or self._quota is None:
+            return None
+        try:
+            return place if self._quota.take_crash_place(self._token) else None
+        except (OSError, RefusedError):
+            _log.warning("the place of a crash could not be counted, so it stays here")
+            return None

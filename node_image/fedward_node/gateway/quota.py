@@ -1,10 +1,12 @@
-"""Limit the updates and validations of a job to the numbers that its plan shows."""
+"""Limit the updates and validations of a job to the numbers that its plan shows, and its places of crashes."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
+from fedward_protocol.crashes import MOST_REPORTS
+from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
@@ -59,6 +61,15 @@ class Quota:
     def take_validation(self, token: JobToken, plan: Plan, model_digest: bytes) -> bool:
         """Count the validation of a model, and return whether its scores may leave."""
         return self._take(token, "validations", f"0 {model_digest.hex()}", _allowed(token, planned_validations(plan)))
+
+    def take_crash_place(self, token: JobToken) -> bool:
+        """Count the place of a crash, and return whether it may leave. A repeat is a signal too, so it counts."""
+        path = self._folder / f"{token.plan_digest}.crashes"
+        sent = path.read_text() if path.exists() else ""
+        if len(sent) >= MOST_REPORTS:
+            return False
+        write_file(path, sent + "x")
+        return True
 
     def _take(self, token: JobToken, kind: str, entry: str, most: int) -> bool:
         path = self._folder / f"{token.plan_digest}.{kind}"

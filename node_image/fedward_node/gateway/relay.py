@@ -28,6 +28,7 @@ from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.migration import adopt_expiries
 from fedward_node.gateway.noisy_scores import NoisyReleases
 from fedward_node.gateway.outgoing import Outgoing
+from fedward_node.gateway.quota import Quota
 from fedward_node.gateway.subgroups import ExactSubgroups
 from fedward_protocol import job_token, rpc
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -111,6 +112,7 @@ class Plans:
         self._folder, self._digests = state / "plans", state / "plan-digests"
         self.splits = evaluations.Splits(state)
         self.subgroups = ExactSubgroups(state)
+        self.quota = Quota(state)
         adopt_expiries(self._folder)
 
     def add(self, token: JobToken, text: bytes) -> Plan:
@@ -298,6 +300,7 @@ class Session:
                 self._cohorts,
                 self._noisy,
                 self._plans.subgroups,
+                self._plans.quota,
             )
             hello = await outgoing.hello(received)
             stub: FederationAsyncStub = FederationStub(channel)

@@ -17,6 +17,8 @@ from pathlib import Path
 from fedward import forkserver
 from fedward.__main__ import FAILURE
 from fedward.client import VARIABLE, Job
+from fedward.crash_place import read_place
+from fedward_protocol.crashes import CrashedError
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -80,6 +82,8 @@ class EndedError(Exception):
         with contextlib.suppress(OSError, ValueError):
             found = json.loads((folder / FAILURE).read_text())
         self.refused = RefusedError(Reason(str(found["reason"])), str(found["detail"]))
+        if self.refused.reason is Reason.TRAINING_FAILED and (place := read_place(folder)):
+            self.refused = CrashedError(self.refused.detail, place)
         self.is_final = bool(found["final"])
         self.is_crash = not (self.is_final or found.get("refused")) and self.refused.reason is Reason.TRAINING_FAILED
         super().__init__(str(self.refused))

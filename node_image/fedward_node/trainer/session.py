@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import asdict
 from enum import Enum
 from functools import partial
 from pathlib import Path
@@ -19,6 +20,7 @@ from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_node.trainer.downloads import part_of
 from fedward_protocol import job_token, rpc
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.crashes import CrashedError
 from fedward_protocol.files import is_full
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.reasons import Reason, RefusedError
@@ -334,6 +336,8 @@ class Session:
     def leave(self, refused: RefusedError) -> None:
         """Report that this site cannot take part any longer; `run` returns once this is sent."""
         self._failure = rpc.to_message(refused)
+        if isinstance(refused, CrashedError):
+            self._failure.crash.CopyFrom(pb.CrashPlace(**asdict(refused.place)))
         self._outbox.put_nowait(self._status())
 
     async def run(self) -> None:

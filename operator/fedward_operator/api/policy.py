@@ -203,6 +203,14 @@ class Exported(Resource):
         "training code could encode a few bits in them",
         json_schema_extra={"x-kubernetes-list-type": "set"},
     )
+    # No default: the API server would add it to stored policies, which an operator that is not upgraded yet refuses.
+    crash_place: bool | None = Field(
+        None,
+        exclude_if=lambda value: value is None,
+        description="If true, the hub learns where a researcher's code crashed: the exception's type from a fixed "
+        "list, a file of the job and a line number, at most three times a job. Never with a privacy budget or with "
+        "noise. The line can tell a fact of one case",
+    )
 
 
 class GpuAllocation(Resource):

@@ -239,6 +239,7 @@ def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.
         "name": name,
         "state": state,
         "message": message,
+        "crash": _crash(stage, before, progress),
         "round": progress.round if progress else before.get("round", 0),
         "samples": (progress.training_cases if progress else 0) or before.get("samples"),
         "metrics": (_shown(means, seen.spec, most_metrics) if progress else before.get("metrics")) or None,
@@ -247,6 +248,13 @@ def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.
         "labelCheck": site_verdict(progress, before),
     }
     return {key: value for key, value in site.items() if value is not None}
+
+
+def _crash(stage: Stage, before: Status, progress: pb.SiteStatus | None) -> str | None:
+    """Return where a site's program failed. It outlasts the aggregator of a job that has ended."""
+    if progress is not None:
+        return progress.crash or None
+    return before.get("crash") if stage in ENDED else None
 
 
 def _site_state(

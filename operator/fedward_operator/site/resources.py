@@ -169,6 +169,7 @@ def token_secret(
         min_cases=policy.privacy.min_cases,
         evaluation=policy.privacy.evaluation,
         exports=policy.export.metrics,
+        crash_place=bool(policy.export.crash_place),
         bandwidth=policy.bandwidth,
         approval=find_approval(owner, job),
         keep_models=policy.keep_models,

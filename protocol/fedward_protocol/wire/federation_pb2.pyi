@@ -848,21 +848,54 @@ class Refusal(_message.Message):
 
     REASON_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    CRASH_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     message: _builtins.str
+    @_builtins.property
+    def crash(self) -> Global___CrashPlace:
+        """of a site's TrainingFailed; its gateway passes it on only if the policy allows that"""
+
     def __init__(
         self,
         *,
         reason: _builtins.str = ...,
         message: _builtins.str = ...,
+        crash: Global___CrashPlace | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["crash", b"crash"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["crash", b"crash", "message", b"message", "reason", b"reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Refusal: _TypeAlias = Refusal  # noqa: Y015
+
+@_typing.final
+class CrashPlace(_message.Message):
+    """Where a training program crashed; fedward_protocol.crashes has the values that are valid."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EXCEPTION_FIELD_NUMBER: _builtins.int
+    FILE_FIELD_NUMBER: _builtins.int
+    LINE_FIELD_NUMBER: _builtins.int
+    exception: _builtins.str
+    file: _builtins.str
+    line: _builtins.int
+    def __init__(
+        self,
+        *,
+        exception: _builtins.str = ...,
+        file: _builtins.str = ...,
+        line: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exception", b"exception", "file", b"file", "line", b"line"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CrashPlace: _TypeAlias = CrashPlace  # noqa: Y015
 
 @_typing.final
 class SiteMessage(_message.Message):
@@ -2329,6 +2362,7 @@ class SiteStatus(_message.Message):
     SET_ASIDE_CASES_FIELD_NUMBER: _builtins.int
     LABEL_CHECK_FIELD_NUMBER: _builtins.int
     TRAITS_FIELD_NUMBER: _builtins.int
+    CRASH_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     """Absent, Attending, Training, Submitted, Lost, Failed"""
@@ -2348,6 +2382,8 @@ class SiteStatus(_message.Message):
     awaited: _builtins.bool
     """its trainer has work that it can do while no other site is connected"""
     set_aside_cases: _builtins.int
+    crash: _builtins.str
+    """where its program failed, such as "KeyError in train.py, line 7" """
     @_builtins.property
     def progress(self) -> Global___Progress: ...
     @_builtins.property
@@ -2381,10 +2417,11 @@ class SiteStatus(_message.Message):
         set_aside_cases: _builtins.int = ...,
         label_check: Global___LabelVerdict | None = ...,
         traits: _abc.Iterable[_builtins.str] | None = ...,
+        crash: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "crash", b"crash", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015

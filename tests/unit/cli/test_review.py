@@ -52,6 +52,24 @@ def test_text_from_the_hub_is_never_markup_and_hides_nothing():
         assert "own statement" in shown
 
 
+@pytest.mark.parametrize(
+    ("rules", "is_listed"),
+    [
+        ({}, False),
+        ({"export": {"crashPlace": True}}, True),
+        ({"export": {"crashPlace": True}, "privacy": {"budget": {"epsilon": 8}}}, False),
+        ({"export": {"crashPlace": True}, "privacy": {"patientBudget": {"epsilon": 8}}}, False),
+    ],
+)
+def test_the_place_of_a_crash_is_listed_with_the_bits_that_it_can_carry(rules, is_listed):
+    plan = plan_for().model_copy(update={"model": script(**{"net.py": "pass\n" * 299})})
+    listed = [each for each in review(subject(plan, policy(**rules))).leaving if "crash" in each.facts]
+    # Three times log2(20 types * 300 lines + 1)
+    assert [("38 bits" in each.protection, each.how_often) for each in listed] == [
+        (True, "at most 3 times")
+    ] * is_listed
+
+
 def test_the_job_and_the_policy_together_protect_what_leaves():
     rules = policy(
         datasets=[{"name": "brats", "volume": VOLUME, "privacy": {"minCases": 10}}],

@@ -1387,6 +1387,10 @@ spec:
                       description: Explanation
                       default: ''
                       maxLength: 2048
+                    crash:
+                      type: string
+                      description: Where the job's code failed at the site, if its policy has export.crashPlace
+                      maxLength: 2048
                     round:
                       type: integer
                       description: Last round of the site

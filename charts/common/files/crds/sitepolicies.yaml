@@ -948,6 +948,11 @@ spec:
                       enum:
                       - casesPerSecond
                       - gpuUtilisation
+                  crashPlace:
+                    type: boolean
+                    description: 'If true, the hub learns where a researcher''s code crashed: the exception''s type from a
+                      fixed list, a file of the job and a line number, at most three times a job. Never with a privacy budget
+                      or with noise. The line can tell a fact of one case'
               images:
                 type: array
                 description: 'Deprecated: use allowedImages'

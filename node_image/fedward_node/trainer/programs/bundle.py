@@ -40,7 +40,7 @@ from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
 from fedward_imaging.training.bundle_parts import as_one, components, engine_keys, network_keys
 from fedward_imaging.training.device import prepare_device
 from fedward_node.trainer.programs.bundle_cases import CaseLists
-from fedward_protocol.bundle import is_case_list, path_in_bundle
+from fedward_protocol.bundle import BUNDLE_FOLDER, is_case_list, path_in_bundle
 from fedward_protocol.plan import metric_name, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -56,7 +56,7 @@ _SEEDS = 2**32  # numpy's legacy generator, which MONAI seeds, takes no larger o
 def main() -> None:
     """Take part in a job."""
     job = fedward.job()
-    bundle = Bundle(job.plan["model"]["bundle"]["files"], job.state / "bundle")
+    bundle = Bundle(job.plan["model"]["bundle"]["files"], job.state / BUNDLE_FOLDER)
     bundle.check(job.plan["evaluation"]["metric"])
     if job.data is None:
         torch.manual_seed(seed_of(job.plan["seed"], "initial model"))

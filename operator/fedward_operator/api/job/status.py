@@ -31,6 +31,9 @@ class SiteInJob(Resource):
     state: CamelCase = Field(description="For example Pending, Refused, Training or Lost")
     reason: CamelCase | None = Field(None, description="Machine-readable cause")
     message: Sentence = Field("", description="Explanation")
+    crash: Sentence | None = Field(
+        None, description="Where the job's code failed at the site, if its policy has export.crashPlace"
+    )
     round: int = Field(0, ge=0, description="Last round of the site")
     samples: int | None = Field(None, ge=0, description="Number of training cases")
     metrics: dict[MetricName, float] | None = Field(

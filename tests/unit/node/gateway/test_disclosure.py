@@ -15,6 +15,7 @@ COVERED_AS_A_WHOLE = {
     "JobRef": {"uid", "attempt"},
     "VersionRange": {"lowest", "highest"},
     "MeanMetric": {"sum", "count"},
+    "CrashPlace": {"exception", "file", "line"},
     "Summaries": {
         "moments",
         "histograms",
@@ -85,7 +86,15 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
     await call.write(pb.SiteMessage(failure=pb.Refusal(reason="TrainingFailed")))
     await hub.receive("failure")
     call.cancel()
-    empty = {"moments", "gains", "histograms", "noisy", "subgroups", "label_check"}  # recorded if there are any
+    empty = {
+        "moments",
+        "gains",
+        "histograms",
+        "noisy",
+        "subgroups",
+        "label_check",
+        "crash",
+    }  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):
             assert set(rule.facts) - empty <= site.audit.of(rule.event)[0].keys()

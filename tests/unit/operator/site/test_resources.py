@@ -147,11 +147,11 @@ def test_what_a_site_keeps_restarts_the_trainer_with_a_token_that_contains_it(fi
 
 def test_the_token_contains_the_policys_privacy_rules():
     key, privacy = Ed25519PrivateKey.generate(), {"budget": {"epsilon": 2}, "patientBudget": {"epsilon": 8}}
-    rules = policy(export={"metrics": ["casesPerSecond"]}, privacy=privacy)
+    rules = policy(export={"metrics": ["casesPerSecond"], "crashPlace": True}, privacy=privacy)
     secret = resources.token_secret(OWNER, JOB, rules, "0" * 32, key, SETTINGS, NOW)
     token = next(content for name, content in secret["data"].items() if name != "plan.json")
     found = verify(base64.b64decode(token), key.public_key(), NOW, SETTINGS.site)
-    assert (found.exports, found.budget.epsilon) == (("casesPerSecond",), 2)
+    assert (found.exports, found.crash_place, found.budget.epsilon) == (("casesPerSecond",), True, 2)
     assert found.patient_budget == PatientBudget(epsilon=8)
 
 

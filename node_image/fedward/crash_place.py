@@ -1,0 +1,51 @@
+"""Find the line of the job's own code at which a training program failed."""
+
+from __future__ import annotations
+
+import json
+import os
+import traceback
+from contextlib import suppress
+from dataclasses import asdict
+from pathlib import Path
+
+from fedward_protocol.crashes import EXCEPTIONS, CrashPlace
+
+_FILE = "crash.json"
+
+
+def find_place(error: BaseException, code: Path) -> CrashPlace | None:
+    """Return the innermost place below the folder `code`, of the earliest cause that has one."""
+    root = os.path.realpath(code)
+    for cause in reversed(_causes(error)):
+        for frame, line in reversed(list(traceback.walk_tb(cause.__traceback__))):
+            file = Path(os.path.realpath(frame.f_code.co_filename))
+            if file.suffix == ".py" and file.is_relative_to(root) and file.exists():
+                listed = (kind.__name__ for kind in type(cause).__mro__ if kind.__name__ in EXCEPTIONS)
+                return CrashPlace(next(listed, "Exception"), file.relative_to(root).as_posix(), line or 0)
+    return None
+
+
+def write_place(folder: Path, place: CrashPlace | None) -> None:
+    """Store a place beside the job file. Of several processes, the first one has the cause."""
+    if place is not None:
+        with suppress(OSError), (folder / _FILE).open("x") as file:
+            json.dump(asdict(place), file)
+
+
+def read_place(folder: Path) -> CrashPlace | None:
+    """Return the place that a program has stored, if any."""
+    with suppress(OSError, ValueError, TypeError):
+        return CrashPlace(**json.loads((folder / _FILE).read_text()))
+    return None
+
+
+def _causes(error: BaseException) -> list[BaseException]:
+    """Return an error and those behind it. MONAI wraps the error of a transform, and Hydra exits after printing one."""
+    chain = [error]
+    while True:
+        cause = error.__context__ if isinstance(error, SystemExit) else error.__cause__
+        if cause is None or cause in chain:
+            return chain
+        chain.append(cause)
+        error = cause
