@@ -36,8 +36,8 @@ CHECKED: Sequence[Kind] = (
     kinds.SITE_JOB,
 )
 
-_BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure", "LabelsDoubtful")
-_ONLY_WARNINGS = ("Degraded", "OptOutsMatched", "LabelsDoubtful")
+_BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure", "LabelsDoubtful", "UpdatesDoubtful")
+_ONLY_WARNINGS = ("Degraded", "OptOutsMatched", "LabelsDoubtful", "UpdatesDoubtful")
 _NEUTRAL = ("Completed", "Suspended", "Progressing")
 
 

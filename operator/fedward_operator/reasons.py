@@ -85,6 +85,9 @@ LABELS_DISAGREE = "LabelsDisagree"
 LABELS_NOT_JUDGED = "LabelsNotJudged"
 NO_COMMON_FAULT = "NoCommonFault"
 
+# The sites' updates
+UNUSUAL_UPDATES = "UnusualUpdates"
+
 # Data sets
 PROBLEMS_FOUND = "ProblemsFound"
 WARNINGS_FOUND = "WarningsFound"

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+UPDATE_REFUSED = "UpdateRefused"
+"""The finding about an update that was left out of the model. It is no `Reason`, because no site receives it."""
+
 
 class Reason(StrEnum):
     """A reason code; `describe` gives its sentence."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -32,8 +33,9 @@ from fedward_protocol.plan import (
 from fedward_protocol.profiles import SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, TensorFile, Values, blocks, writing
-from fedward_server.events import UpdateArrived
+from fedward_server.events import Measure, UpdateArrived
 from fedward_server.models import Models
+from fedward_server.screening import Directions, norm_of, screen, trained_tensors
 from fedward_server.state import JobState
 from fedward_server.unmasking import UnmaskedMean
 
@@ -242,10 +244,11 @@ def optimize(rule: Aggregation, moments: Sequence[Values], average: Values) -> V
 
 @dataclass(frozen=True, slots=True)
 class Aggregated:
-    """The next global model: the digest of its file, and the share of each site in it."""
+    """The next global model: the digest of its file, and each site's share in it and the measure of its update."""
 
     model: FileDigest
     shares: dict[str, float]
+    measures: dict[str, Measure] = field(default_factory=dict)
 
 
 def check_enough(rule: Aggregation, updates: int) -> None:
@@ -276,6 +279,7 @@ def aggregate(
     moments: Sequence[TensorFile],
     out: Path,
     moments_out: Sequence[Path],
+    witness: Callable[[str, Sequence[Values]], None] | None = None,
 ) -> Aggregated:
     """Write model + rule(updates) to `out`, in fp32 and with the model's layout.
 
@@ -289,6 +293,7 @@ def aggregate(
         moments: the server optimiser's moments after the previous round; empty in the first round.
         out: the next global model; it appears as a whole, after the moments.
         moments_out: the moments after this round, one file for each of `initial_moments`.
+        witness: called with each block's tensor name and the updates' values, in site order.
 
     Raises:
         RefusedError: QUORUM_LOST; NOT_FINITE, the sum grew beyond float32; STORAGE_FULL.
@@ -300,7 +305,11 @@ def aggregate(
             writer = files.enter_context(writing(out, model.layout))
             moment_writers = [files.enter_context(writing(path, model.layout)) for path in moments_out]
             for name, start, stop in ordered.blocks():
-                step = combination.combine(ordered.read(name, start, stop))
+                rows = ordered.read(name, start, stop)
+                if witness is not None:
+                    witness(name, rows)
+                step = combination.combine(rows)
+                del rows  # before the next block is read
                 state = [np.full(stop - start, value, np.float32) for value in initial_moments(rule)]
                 for block, before in zip(state, moments, strict=False):
                     block[:] = before.read(name, start, stop)
@@ -320,7 +329,7 @@ def aggregate(
 def aggregate_round(
     state: JobState, round_number: int, arrived: Sequence[tuple[UpdateArrived, Path]], models: Models
 ) -> Aggregated:
-    """Aggregate a round's updates, given with their files, into the model of that round.
+    """Aggregate a round's updates, given with their files, into the model of that round; leave out absurd ones.
 
     Raises:
         RefusedError: STORAGE_FULL, and it may be tried again; or the rule cannot make a model from these updates.
@@ -330,6 +339,10 @@ def aggregate_round(
     count = len(initial_moments(plan.aggregation))
     cap = plan.training.weight_cap or math.inf
     model = TensorFile(models.path(round_number - 1))
+    trained = trained_tensors(model.layout, plan)
+    model_norm = cache(lambda: norm_of(model, model.layout, trained))
+    measures = screen([update for update, _ in arrived], state.conducts, plan, model_norm)
+    refused = {site for site, measure in measures.items() if measure.is_refused}
     if state.masking is not None and state.latest is not None:
         mean = UnmaskedMean(plan, state.masking, arrived, model, state.latest.digest)
         updates = [Update("", mean, 1.0)]
@@ -339,14 +352,18 @@ def aggregate_round(
                 update.site, open_update(path, model.layout, plan.transport.encoding), float(min(update.samples, cap))
             )
             for update, path in arrived
+            if update.site not in refused
         ]
     # Sites of earlier releases send noise or masks for these, and others nothing.
     unshared = unshared_tensors(model.layout, plan.model)
-    return aggregate(
+    directions = Directions(model.layout, trained, sorted(update.site for update in updates))
+    made = aggregate(
         plan.aggregation,
         [replace(update, values=Without(update.values, unshared)) for update in updates],
         model,
         [TensorFile(path) for path in models.moment_paths(round_number - 1, count if round_number > 1 else 0)],
         models.path(round_number),
         models.moment_paths(round_number, count),
+        directions.take if measures else None,
     )
+    return replace(made, measures=directions.add_to(measures, made.shares))

@@ -68,6 +68,22 @@ class Cases(Record):
     traits: tuple[str, ...] = Field((), exclude_if=lambda value: not value)
 
 
+class Measure(Record):
+    """An update compared with the others of its round."""
+
+    norm: float
+    """The L2 norm of the shared weights."""
+    expected_norm: float | None = None
+    """The median of the comparable sites' norms, adjusted for steps and cases; None if no site is comparable."""
+    cosine: float | None = None
+    """The mean cosine with the other updates."""
+    others_cosine: float | None = None
+    """The mean cosine among the other updates."""
+    is_opposed: bool = False
+    is_refused: bool = False
+    """Whether the update was left out of the model."""
+
+
 class Event(Record):
     """An event at a Unix time in seconds."""
 
@@ -148,10 +164,12 @@ class UpdateArrived(Event):
     submit_seconds: float
     nbytes_down: int = Field(0, exclude_if=lambda value: not value)
     """The bytes that the site downloaded for this round; 0 stands for one whole model."""
+    norm: float | None = Field(None, exclude_if=lambda value: value is None)
+    """The L2 norm of the shared weights; None with secure aggregation, and before version 0.6."""
 
 
 class RoundClosed(Event):
-    """A round is closed: the updates in `counted` make the next model, whatever happens afterwards."""
+    """A round is closed: the next model is made from the updates in `counted`, whatever happens afterwards."""
 
     kind: Literal["RoundClosed"] = "RoundClosed"
     round: int
@@ -169,6 +187,7 @@ class ModelMade(Event):
     seconds: float
     shares: Mapping[str, float]
     """Each site's share in the aggregate; empty for the initial model."""
+    measures: Mapping[str, Measure] = Field({}, exclude_if=lambda value: not value)
 
 
 class SiteEvaluated(Event):

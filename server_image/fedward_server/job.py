@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from fedward_protocol.plan import Plan
@@ -180,7 +181,11 @@ class Job:
         made = await asyncio.to_thread(self._make_model, self.state, closed.round, updates)
         model = events.Model(round=closed.round, digest=made.model.digest, nbytes=made.model.nbytes)
         seconds = self.clock.now() - started
-        await self.record(lambda _, now: events.ModelMade(at=now, model=model, seconds=seconds, shares=made.shares))
+        event = partial(events.ModelMade, model=model, seconds=seconds, shares=made.shares, measures=made.measures)
+        await self.record(lambda _, now: event(at=now))
+        for site, measure in made.measures.items():
+            if measure.is_refused:
+                log.warning("update refused", extra={"site": site, "round": closed.round, "norm": measure.norm})
         await asyncio.to_thread(self._delete_unneeded, self.state)
 
     def _make_model(

@@ -331,6 +331,11 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
                 is_compared=verdict.is_compared,
             )
         )
+    if conduct := state.conducts.get(name):
+        for each in conduct.verdicts:
+            status.update_verdicts.add(
+                reason=each.code, statement=each.statement, remedy=each.remedy, rounds=each.rounds
+            )
     if connection.progress is not None:
         status.progress.CopyFrom(connection.progress)
     return status
@@ -373,7 +378,7 @@ class History:
     def _round(self, closed: events.RoundClosed, made: events.ModelMade) -> Iterator[pb.Observation]:
         counted = [self._arrivals[site] for site in sorted(closed.counted)]
         for arrival in counted:
-            yield _part(arrival, made.shares.get(arrival.site, 0.0))
+            yield _part(arrival, made.shares.get(arrival.site, 0.0), made.measures.get(arrival.site))
         times = [arrival.at for arrival in counted]
         yield pb.Observation(
             round_closed=pb.RoundClosed(
@@ -399,7 +404,7 @@ def round_of(observation: pb.Observation) -> int:
     return observation.site_round.round
 
 
-def _part(arrival: events.UpdateArrived, share: float) -> pb.Observation:
+def _part(arrival: events.UpdateArrived, share: float, measure: events.Measure | None) -> pb.Observation:
     return pb.Observation(
         site_round=pb.SiteRound(
             round=arrival.round,
@@ -413,6 +418,7 @@ def _part(arrival: events.UpdateArrived, share: float) -> pb.Observation:
             received_at=arrival.at,
             submit_seconds=arrival.submit_seconds,
             evaluated_round=arrival.round - 1,
+            measure=pb.UpdateMeasure(**measure.model_dump()) if measure else None,
         )
     )
 

@@ -83,6 +83,15 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     "site_metric_round": ("Round of the model that the site's metrics are of; 0 is the first model", _SITE),
     "site_train_loss": ("Mean loss over the steps of the site's last counted round; absent if unknown", _SITE),
     "site_weight": ("The site's share in the last aggregate, 0 to 1; 0 while it was not in it", _SITE),
+    "site_update_norm": ("L2 norm of the site's last update; absent with secure aggregation", _SITE),
+    "site_update_cosine": (
+        "Mean cosine of the site's last update with the other sites' updates; absent if unknown",
+        _SITE,
+    ),
+    "site_unusual_rounds": (
+        "Rounds in which the site's update was refused, opposed or long; absent until the site is named for that",
+        ("site", "reason"),
+    ),
     "site_stage_seconds": ("Duration of a stage in the site's last counted round", ("site", "stage")),
     "site_spent_epsilon": (
         "Privacy loss of the site's whole dataset in all jobs, by its gateway's noise; absent if this job has none, "
@@ -156,11 +165,23 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield from _connection_samples(name, job.connections.of(name))
         yield from _site_samples(name, state)
     yield from _label_samples(state)
+    yield from _update_samples(state)
 
 
 def _label_samples(state: JobState) -> Iterator[Sample]:
     for name, verdict in state.label_verdicts.items():
         yield "site_labels_doubtful", (name, verdict.code), verdict.code in SUSPECT
+
+
+def _update_samples(state: JobState) -> Iterator[Sample]:
+    for name, conduct in state.conducts.items():
+        for verdict in conduct.verdicts:
+            yield "site_unusual_rounds", (name, verdict.code), verdict.rounds
+        part = state.sites[name].part
+        if part is not None and part.measure is not None:
+            yield "site_update_norm", (name,), part.measure.norm
+            if part.measure.cosine is not None:
+                yield "site_update_cosine", (name,), part.measure.cosine
 
 
 def _connection_samples(name: str, connection: Connection) -> Iterator[Sample]:

@@ -15,6 +15,7 @@ from fedward_protocol.scores.overall import WITHHELD, is_gain, is_kept
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.scores import Evaluated, combine, thresholds
+from fedward_server.screening import Conduct
 
 Step = pb.MaskingStep
 
@@ -38,6 +39,7 @@ class Part:
     share: float
     opened_at: float
     """When the round opened."""
+    measure: events.Measure | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +137,8 @@ class JobState:
     label_evidence: Mapping[str, Evidence] = field(default_factory=dict)
     """Each site's latest check of its labels."""
     label_verdicts: Mapping[str, Verdict] = field(default_factory=dict)
+    conducts: Mapping[str, Conduct] = field(default_factory=dict)
+    """What each site's updates have shown so far; empty with secure aggregation."""
 
     @property
     def thresholds(self) -> dict[str, float]:
@@ -367,7 +371,14 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     if state.best_score is None:
         state = replace(state, best=event.model)
     counted = state.closed.counted if state.closed is not None else ()
-    parts = {name: Part(state.arrivals[name], event.shares.get(name, 0.0), state.opened_at) for name in counted}
+    parts = {
+        name: Part(state.arrivals[name], event.shares.get(name, 0.0), state.opened_at, event.measures.get(name))
+        for name in counted
+    }
+    conducts = {
+        name: state.conducts.get(name, Conduct()).after(event.model.round, measure, state.plan)
+        for name, measure in event.measures.items()
+    }
     sites = {name: replace(site, part=parts.get(name, site.part)) for name, site in state.sites.items()}
     last = event.model.round == state.last_round
     state = replace(
@@ -378,6 +389,7 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
         arrivals={},
         closed=None,
         sites=sites,
+        conducts={**state.conducts, **conducts},
     )
     return _start_masking(state)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_protocol.encodings.patches import is_rounded
-from fedward_protocol.encodings.updates import check_finite, largest_update_nbytes, open_update
+from fedward_protocol.encodings.updates import largest_update_nbytes, open_update
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import peer_identity, to_message
@@ -36,6 +36,7 @@ from fedward_server.messages import (
     read_release,
     read_report,
 )
+from fedward_server.screening import norm_of, trained_tensors
 from fedward_server.slots import Slot, Slots
 from fedward_server.state import JobState, Phase
 from fedward_server.uploads import Upload
@@ -174,9 +175,9 @@ class Transfers:
     async def _accept(self, header: pb.UpdateHeader, upload: Upload, started: float) -> None:
         """Check a complete update and record its arrival."""
         job = self._job
-        await asyncio.to_thread(_verify, upload, job.layout, job.plan)
+        norm = await asyncio.to_thread(_verify, upload, job.layout, job.plan)
         try:
-            await job.record(partial(_arrived, header, started))
+            await job.record(partial(_arrived, header, norm, started))
         except RefusedError:
             upload.reopen()
             raise
@@ -225,13 +226,12 @@ async def _read_parts(context: Context) -> AsyncGenerator[pb.UpdatePart]:
         yield part
 
 
-def _verify(upload: Upload, model: Layout, plan: Plan) -> None:
-    """Make the update durable and check its contents; delete it if they are invalid."""
+def _verify(upload: Upload, model: Layout, plan: Plan) -> float | None:
+    """Make the update durable, and return its norm unless it is masked; delete it if its contents are invalid."""
     upload.finish()
     try:
         update = open_update(upload.path, model, plan.transport.encoding)
-        if not plan.aggregation.is_secure:
-            check_finite(update, model)
+        return None if plan.aggregation.is_secure else norm_of(update, model, trained_tensors(model, plan))
     except RefusedError:
         upload.discard()
         raise
@@ -239,7 +239,9 @@ def _verify(upload: Upload, model: Layout, plan: Plan) -> None:
         raise RefusedError(Reason.STORAGE_FULL, f"the update cannot be read back: {error.strerror}") from error
 
 
-def _arrived(header: pb.UpdateHeader, started: float, state: JobState, now: float) -> events.UpdateArrived | None:
+def _arrived(
+    header: pb.UpdateHeader, norm: float | None, started: float, state: JobState, now: float
+) -> events.UpdateArrived | None:
     # Meanwhile the same update may have arrived on another stream, or another update, or the round may have closed.
     if is_acknowledged(header, state):
         return None
@@ -256,4 +258,5 @@ def _arrived(header: pb.UpdateHeader, started: float, state: JobState, now: floa
         report=read_report(header.report),
         release=read_release(header),
         submit_seconds=now - started,
+        norm=norm,
     )

@@ -101,10 +101,13 @@ class Job(SimulatedJob):
         self.reconcile()
 
     def take(self, event):
-        """North reports mirrored masks with each update."""
+        """North reports mirrored masks with each update, and the updates of south are refused."""
         if isinstance(event, events.UpdateArrived) and event.site == "north":
             summaries = pb.Summaries(label_check={"cause": "MasksMirrored"}).SerializeToString()
             event = event.model_copy(update={"report": event.report.model_copy(update={"summaries": summaries})})
+        if isinstance(event, events.ModelMade) and event.shares:
+            measures = {site: events.Measure(norm=1, cosine=0.5, is_refused=site == "south") for site in event.shares}
+            event = event.model_copy(update={"measures": measures})
         super().take(event)
 
     def queue(self, position: int) -> None:

@@ -18,3 +18,18 @@ tests:
     eval_time: 25h
     exp_samples:
     - {value: 1, labels: '{site="west"}'}
+- name: unusual updates, for a day after the last of them
+  interval: 1h
+  input_series:
+  - {series: 'fedward_aggregator_site_unusual_rounds{job_name="runs",site="north",reason="UpdateRefused"}', values: 1x26}
+  - {series: 'fedward_aggregator_site_unusual_rounds{job_name="runs",site="west",reason="UpdatesOpposed"}', values: 5+1x26}
+  - {series: 'fedward_aggregator_site_unusual_rounds{job_name="ended",site="east",reason="UpdatesLong"}', values: "5"}
+  promql_expr_test:
+  - expr: count by (alertname) (ALERTS{alertname="FedwardSiteUpdatesDoubtful",alertstate="firing"})
+    eval_time: 2h
+    exp_samples:
+    - {value: 3, labels: '{alertname="FedwardSiteUpdatesDoubtful"}'}
+  - expr: count by (site) (ALERTS{alertname="FedwardSiteUpdatesDoubtful",alertstate="firing"})
+    eval_time: 25h
+    exp_samples:
+    - {value: 1, labels: '{site="west"}'}

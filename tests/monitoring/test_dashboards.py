@@ -67,6 +67,11 @@ def test_a_site_with_mirrored_masks_is_named_first(history, moment):
     assert first == {"Site": "north", "Verdict": "Labels look wrong: the masks are mirrored"}
 
 
+@pytest.mark.parametrize("moment", ["training", "restarted"])
+def test_a_site_whose_updates_are_refused_is_named(history, moment):
+    assert history.open("job", moment, **BRAIN)["Unusual updates"] == {"south UpdateRefused": 2}
+
+
 def test_a_queued_job_shows_its_place_and_no_score(history):
     job = history.open("job", "queued", **BRAIN)
     assert (job["State"], job["Queue"], job["Round"]) == (["WaitingForTurn"], 2, {"current": 0, "total": 3})

@@ -166,6 +166,18 @@ groups:
       description: The check of labels found {{ $labels.reason }}. The job's condition LabelsDoubtful explains what to ask the hospital.
       runbook_url: docs/reference/alerts.md#fedwardsitelabelsdoubtful
 
+  - alert: FedwardSiteUpdatesDoubtful
+    # Fires for a day after each such round. The count is in the journal, so a restart does not change it.
+    expr: |-
+      max by (job_namespace, job_name, site, reason) (last_over_time(fedward_aggregator_site_unusual_rounds[1d]))
+        unless max by (job_namespace, job_name, site, reason) (last_over_time(fedward_aggregator_site_unusual_rounds[1d]))
+          == max by (job_namespace, job_name, site, reason) (last_over_time(fedward_aggregator_site_unusual_rounds[6h] offset 1d))
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.site }} sends unusual updates to {{ $labels.job_namespace }}/{{ $labels.job_name }}'
+      description: The aggregator found {{ $labels.reason }} in {{ $value }} rounds. The job's condition UpdatesDoubtful explains what to ask the hospital.
+      runbook_url: docs/reference/alerts.md#fedwardsiteupdatesdoubtful
+
   - alert: FedwardCACertificateExpiring
     expr: min(fedward_operator_authority_not_after_timestamp_seconds) - time() < 60 * 86400
     for: 10m

@@ -23,6 +23,7 @@ from fedward_cli.records import (
     read_closed,
     read_rounds,
 )
+from fedward_cli.records.rounds import UpdateMeasure
 from fedward_protocol import rpc
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.pki import Credentials, aggregator_name
@@ -244,7 +245,12 @@ def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobSta
         if _has_update(part)
         else None,
         received_at=part.received_at or None,
+        update=_measure(part.measure) if part.HasField("measure") else None,
     )
+
+
+def _measure(measure: pb.UpdateMeasure) -> UpdateMeasure:
+    return UpdateMeasure.model_validate({"norm": 0.0} | {field.name: value for field, value in measure.ListFields()})
 
 
 def means(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, Mean]:

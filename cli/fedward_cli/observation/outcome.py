@@ -160,6 +160,7 @@ def result_of(
             *_wrong_direction(plan),
             *missing,
             *ending.problems,
+            *_unusual_updates(status),
             *unchanged.of_federation(history.closed),
             *unchanged.of_delivery(status, plan.evaluation.metric, is_exact_head=has_exact_head(plan)),
             *unmeasured,
@@ -172,6 +173,14 @@ def _with_delivered_accuracy(metrics: dict[str, float], scores: Iterable[Score])
     values = [each.value for each in scores if each.site and (each.split, each.metric) == ("validation", ACCURACY)]
     others = {name: value for name, value in metrics.items() if name != ACCURACY}
     return others | {ACCURACY: fmean(values)} if values else others
+
+
+def _unusual_updates(status: pb.JobStatus) -> list[Problem]:
+    return [
+        Problem(reason=each.reason, detail=each.statement, remedy=each.remedy, site=site.name, count=each.rounds)
+        for site in status.sites
+        for each in site.update_verdicts
+    ]
 
 
 def _wrong_direction(plan: Plan) -> list[Problem]:
@@ -196,6 +205,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
     took_part = any(record.round == last for record in records) or any(site == name for site, _ in history.tests)
     has_finished = history.status.state == "Completed" and took_part
     measured = [record.metrics for record in records if record.evaluated_round == model_round and record.metrics]
+    refused = sum(record.update.is_refused for record in records if record.update)
     return SiteResult(
         name=name,
         state="Finished" if has_finished else status.state,
@@ -206,7 +216,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         set_aside_cases=status.set_aside_cases,
         traits=tuple(status.traits),
         label_check=_label_check(status.label_check, plan, ending),
-        rounds=sum(name in closed.sites for closed in history.closed.values()),
+        rounds=sum(name in closed.sites for closed in history.closed.values()) - refused,
         metrics=measured[-1] if measured else {},
         nbytes_up=sum(record.nbytes_up for record in records),
         nbytes_down=sum(record.nbytes_down for record in records),

@@ -25,6 +25,7 @@ class SiteProgress:
         stage, fraction: What the trainer is doing; known for local runs only.
         evaluated_round: The round of the model on which `value` was measured; None if it is unknown.
         label_code, label_message: The verdict on its labels, once there is one.
+        unusual_updates: The statement of each verdict on its updates, with the verdict's code.
     """
 
     name: str
@@ -38,6 +39,7 @@ class SiteProgress:
     evaluated_round: int | None = None
     label_code: str = ""
     label_message: str = ""
+    unusual_updates: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +99,7 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
                 evaluated_round=_evaluated_round(site),
                 label_code=site.label_check.reason,
                 label_message=site.label_check.message,
+                unusual_updates=tuple((each.reason, each.statement) for each in site.update_verdicts),
             )
             for site in status.sites
         ),

@@ -34,6 +34,22 @@ class Release(Record):
     nbytes_in: Count = 0
 
 
+class UpdateMeasure(Record):
+    """An update compared with the others of its round."""
+
+    norm: Amount
+    """The L2 norm of the shared weights."""
+    expected_norm: Amount | None = None
+    """The median of the comparable sites' norms, adjusted for steps and cases."""
+    cosine: Value | None = None
+    """The mean cosine with the other updates."""
+    others_cosine: Value | None = None
+    """The mean cosine among the other updates."""
+    is_opposed: bool = False
+    is_refused: bool = False
+    """Whether the update was left out of the model."""
+
+
 class Seconds(Record):
     """How a site spent a round; `wait` is from the receipt of its update to the end of the round."""
 
@@ -66,6 +82,8 @@ class RoundRecord(Record):
     seconds: Seconds = Seconds()
     release: Release | None = None
     received_at: UnixTime | None = None
+    update: UpdateMeasure | None = None
+    """None with secure aggregation, and before version 0.6."""
 
     @property
     def has_update(self) -> bool:

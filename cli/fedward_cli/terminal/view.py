@@ -52,11 +52,12 @@ class View:
     def close(self) -> None: ...
 
 
-class _LabelWarnings:
-    """Gives a line when the check of labels first points at a site, and when a later check has another result."""
+class _SiteWarnings:
+    """Gives a line when a site is first named for its labels or updates, and when a check of labels changes."""
 
     def __init__(self) -> None:
         self._warned: dict[str, str] = {}
+        self._named: set[tuple[str, str]] = set()
 
     def news(self, progress: Progress) -> Iterator[str]:
         for site in progress.sites:
@@ -64,6 +65,10 @@ class _LabelWarnings:
             if site.label_code and code != self._warned.get(site.name, ""):
                 self._warned[site.name] = code
                 yield f"{'warning' if code else 'checked again'}: site {site.name}: {site.label_message}"
+            for code, statement in site.unusual_updates:
+                if (site.name, code) not in self._named:
+                    self._named.add((site.name, code))
+                    yield f"warning: site {site.name}: {statement}"
 
 
 class Lines(View):
@@ -77,7 +82,7 @@ class Lines(View):
         self._position: tuple[object, ...] = ()
         self._written_at = 0.0
         self._problems: dict[str, str] = {}
-        self._labels = _LabelWarnings()
+        self._site_warnings = _SiteWarnings()
 
     def show(self, progress: Progress) -> None:
         now = self._clock()
@@ -95,7 +100,7 @@ class Lines(View):
                 why = f" ({problem})" if problem not in ("", site.state) else ""
                 self.say(f"site {site.name}: {site.state}{why}")
             self._problems[site.name] = problem
-        for line in self._labels.news(progress):
+        for line in self._site_warnings.news(progress):
             self.say(line)
 
     def say(self, text: str) -> None:
@@ -146,7 +151,7 @@ class LiveTable(View):
         columns = (BarColumn(24), TextColumn("{task.description}", markup=False, table_column=Column(no_wrap=False)))
         self._rounds = ProgressBar(*columns)
         self._bar = self._rounds.add_task("")
-        self._labels = _LabelWarnings()
+        self._site_warnings = _SiteWarnings()
         self._remaining = RemainingTime()
 
     def show(self, progress: Progress) -> None:
@@ -165,7 +170,7 @@ class LiveTable(View):
             )
         self._live.update(Group(self._rounds, *curve, table, *([_tally(others)] if others else [])))
         self._live.start()
-        for line in self._labels.news(progress):
+        for line in self._site_warnings.news(progress):
             self.say(line)
 
     def say(self, text: str) -> None:

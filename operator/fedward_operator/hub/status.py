@@ -27,6 +27,7 @@ from fedward_operator.hub.label_check import labels_condition, site_verdict
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Status, Tracker
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.queue import Standing, standing_of
+from fedward_operator.hub.unusual_updates import updates_condition
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.plan.evaluation import name_of_mean, training_sites
@@ -315,6 +316,8 @@ def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Seq
         yield Finding(cautions.CONDITION, False, reasons.SETTINGS_DOUBTFUL, seen.notes.cautions)
     if labels := labels_condition(sites):
         yield labels
+    if updates := updates_condition(seen.progress, seen.status):
+        yield updates
     tracked = tracked_condition(seen.spec, seen.status, seen.tracker, ended=stage in ENDED)
     if tracked is not None:
         yield tracked

@@ -2363,6 +2363,7 @@ class SiteStatus(_message.Message):
     LABEL_CHECK_FIELD_NUMBER: _builtins.int
     TRAITS_FIELD_NUMBER: _builtins.int
     CRASH_FIELD_NUMBER: _builtins.int
+    UPDATE_VERDICTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     """Absent, Attending, Training, Submitted, Lost, Failed"""
@@ -2396,6 +2397,10 @@ class SiteStatus(_message.Message):
     def traits(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """as in its Hello"""
 
+    @_builtins.property
+    def update_verdicts(self) -> _containers.RepeatedCompositeFieldContainer[Global___UpdateVerdict]:
+        """the gravest first"""
+
     def __init__(
         self,
         *,
@@ -2418,16 +2423,95 @@ class SiteStatus(_message.Message):
         label_check: Global___LabelVerdict | None = ...,
         traits: _abc.Iterable[_builtins.str] | None = ...,
         crash: _builtins.str = ...,
+        update_verdicts: _abc.Iterable[Global___UpdateVerdict] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "crash", b"crash", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "crash", b"crash", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "update_verdicts", b"update_verdicts", "validation_cases", b"validation_cases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__evaluated_round) -> _WhichOneofReturnType__evaluated_round | None: ...
 
 Global___SiteStatus: _TypeAlias = SiteStatus  # noqa: Y015
+
+@_typing.final
+class UpdateVerdict(_message.Message):
+    """What is unusual about a site's updates; `reason` is a code from fedward_server.screening."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    STATEMENT_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    ROUNDS_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    statement: _builtins.str
+    remedy: _builtins.str
+    rounds: _builtins.int
+    """in which it was so"""
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+        statement: _builtins.str = ...,
+        remedy: _builtins.str = ...,
+        rounds: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["reason", b"reason", "remedy", b"remedy", "rounds", b"rounds", "statement", b"statement"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpdateVerdict: _TypeAlias = UpdateVerdict  # noqa: Y015
+
+@_typing.final
+class UpdateMeasure(_message.Message):
+    """An update compared with the others of its round; Measure in fedward_server.events describes the fields."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NORM_FIELD_NUMBER: _builtins.int
+    EXPECTED_NORM_FIELD_NUMBER: _builtins.int
+    COSINE_FIELD_NUMBER: _builtins.int
+    OTHERS_COSINE_FIELD_NUMBER: _builtins.int
+    IS_OPPOSED_FIELD_NUMBER: _builtins.int
+    IS_REFUSED_FIELD_NUMBER: _builtins.int
+    norm: _builtins.float
+    expected_norm: _builtins.float
+    cosine: _builtins.float
+    others_cosine: _builtins.float
+    is_opposed: _builtins.bool
+    is_refused: _builtins.bool
+    def __init__(
+        self,
+        *,
+        norm: _builtins.float = ...,
+        expected_norm: _builtins.float | None = ...,
+        cosine: _builtins.float | None = ...,
+        others_cosine: _builtins.float | None = ...,
+        is_opposed: _builtins.bool = ...,
+        is_refused: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_cosine", b"_cosine", "_expected_norm", b"_expected_norm", "_others_cosine", b"_others_cosine", "cosine", b"cosine", "expected_norm", b"expected_norm", "others_cosine", b"others_cosine"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cosine", b"_cosine", "_expected_norm", b"_expected_norm", "_others_cosine", b"_others_cosine", "cosine", b"cosine", "expected_norm", b"expected_norm", "is_opposed", b"is_opposed", "is_refused", b"is_refused", "norm", b"norm", "others_cosine", b"others_cosine"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__cosine: _TypeAlias = _typing.Literal["cosine"]  # noqa: Y015
+    _WhichOneofArgType__cosine: _TypeAlias = _typing.Literal["_cosine", b"_cosine"]  # noqa: Y015
+    _WhichOneofReturnType__expected_norm: _TypeAlias = _typing.Literal["expected_norm"]  # noqa: Y015
+    _WhichOneofArgType__expected_norm: _TypeAlias = _typing.Literal["_expected_norm", b"_expected_norm"]  # noqa: Y015
+    _WhichOneofReturnType__others_cosine: _TypeAlias = _typing.Literal["others_cosine"]  # noqa: Y015
+    _WhichOneofArgType__others_cosine: _TypeAlias = _typing.Literal["_others_cosine", b"_others_cosine"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cosine) -> _WhichOneofReturnType__cosine | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__expected_norm) -> _WhichOneofReturnType__expected_norm | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__others_cosine) -> _WhichOneofReturnType__others_cosine | None: ...
+
+Global___UpdateMeasure: _TypeAlias = UpdateMeasure  # noqa: Y015
 
 @_typing.final
 class SiteRound(_message.Message):
@@ -2446,6 +2530,7 @@ class SiteRound(_message.Message):
     SUBMIT_SECONDS_FIELD_NUMBER: _builtins.int
     EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
     NBYTES_DOWN_FIELD_NUMBER: _builtins.int
+    MEASURE_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     site: _builtins.str
     samples: _builtins.int
@@ -2464,6 +2549,10 @@ class SiteRound(_message.Message):
 
     @_builtins.property
     def release(self) -> Global___Release: ...
+    @_builtins.property
+    def measure(self) -> Global___UpdateMeasure:
+        """absent with secure aggregation"""
+
     def __init__(
         self,
         *,
@@ -2478,10 +2567,11 @@ class SiteRound(_message.Message):
         submit_seconds: _builtins.float = ...,
         evaluated_round: _builtins.int = ...,
         nbytes_down: _builtins.int = ...,
+        measure: Global___UpdateMeasure | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["release", b"release", "report", b"report"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["measure", b"measure", "release", b"release", "report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluated_round", b"evaluated_round", "nbytes", b"nbytes", "nbytes_down", b"nbytes_down", "received_at", b"received_at", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site", "submit_seconds", b"submit_seconds", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluated_round", b"evaluated_round", "measure", b"measure", "nbytes", b"nbytes", "nbytes_down", b"nbytes_down", "received_at", b"received_at", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site", "submit_seconds", b"submit_seconds", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -55,6 +55,13 @@ def shown(out, result, records=()):
     return {each.code: each for each in assert_same_findings("\n".join(problems(result, out)), out)}
 
 
+def test_a_site_whose_updates_were_refused_has_not_missed_these_rounds(tmp_path):
+    sites = (*runs.site_results(("north", "east"), 6), *runs.site_results(("south",), 4))
+    refused = Problem(reason="UpdateRefused", site="south", count=2, detail="Left out.", remedy="Ask.")
+    found = shown(tmp_path, runs.result(sites=sites, problems=(refused,)))
+    assert {code: each.sites for code, each in found.items()} == {"UpdateRefused": ("south",)}
+
+
 def test_each_fact_is_shown_once_and_the_gravest_first(tmp_path):
     sites = (
         *runs.site_results(("north", "east"), 6, traits=("SlicesUndrawn",)),

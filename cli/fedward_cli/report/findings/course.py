@@ -11,7 +11,7 @@ from fedward_cli.records import Finding, Problem, Result, read_configuration
 from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED
 from fedward_cli.report.data import explain
 from fedward_cli.report.wording import plural, sentence
-from fedward_protocol.reasons import Reason
+from fedward_protocol.reasons import UPDATE_REFUSED, Reason
 
 _REMEDIES = {DATA_CHANGED: "Earlier rounds used the earlier data. For a model of today's data alone, start a new run."}
 
@@ -64,14 +64,12 @@ def _missed_rounds(result: Result) -> Iterator[Finding]:
 
     The sites' numbers of rounds are compared, because no round records a failed site as missing.
     """
+    refused = {problem.site: problem.count for problem in result.problems if problem.reason == UPDATE_REFUSED}
+    trained = {site.name: site.rounds + refused.get(site.name, 0) for site in result.sites if not site.is_external}
     troubled = {problem.site for problem in result.problems}
-    fullest = max((site.rounds for site in result.sites), default=0)
-    troubled.update(site.name for site in result.sites if site.rounds < fullest)
-    rounds = {
-        site.name: site.rounds
-        for site in result.sites
-        if site.name in troubled and not site.is_external and site.rounds < result.rounds_done
-    }
+    fullest = max(trained.values(), default=0)
+    troubled.update(name for name, count in trained.items() if count < fullest)
+    rounds = {name: count for name, count in trained.items() if name in troubled and count < result.rounds_done}
     if not rounds:
         return
     fewest, most = min(rounds.values()), max(rounds.values())

@@ -22,6 +22,7 @@ from tests.unit.operator.hub.factories import (
 )
 
 from fedward_operator.api.job import FederatedJobStatus
+from fedward_operator.conditions import find
 from fedward_operator.hub.decide import Stage, build_status, decide
 from fedward_operator.pods import Problem
 from fedward_protocol.wire import federation_pb2 as pb
@@ -438,3 +439,17 @@ def test_the_labels_count_as_sound_only_if_every_site_was_judged_and_that_outlas
 
     assert job.condition("LabelsDoubtful") == condition
     assert job.after(10, **RUNNING | {"progress": None}).condition("LabelsDoubtful") == condition
+
+
+def test_a_site_with_unusual_updates_is_named_also_after_the_aggregator_has_gone():
+    reported = progress()
+    job = SimulatedJob().started().after(10, **RUNNING | {"progress": reported})
+    assert find(job.status["conditions"], "UpdatesDoubtful") is None
+
+    reported.sites[0].update_verdicts.add(reason="UpdateRefused", statement="Left out.", remedy="Ask.")
+    for seen in (reported, None):
+        job = job.after(10, **RUNNING | {"progress": seen})
+        assert job.condition("UpdatesDoubtful") == ("True", "UnusualUpdates")
+        assert (
+            find(job.status["conditions"], "UpdatesDoubtful")["message"] == f"{reported.sites[0].name}: Left out. Ask."
+        )

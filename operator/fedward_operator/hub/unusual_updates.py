@@ -1,0 +1,24 @@
+"""The condition that names the sites whose updates the aggregator has refused or found unusual."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from fedward_operator import reasons
+from fedward_operator.conditions import Finding, find
+from fedward_protocol.wire import federation_pb2 as pb
+
+CONDITION = "UpdatesDoubtful"
+
+
+def updates_condition(progress: pb.JobStatus | None, before: Mapping[str, Any]) -> Finding | None:
+    """Return the condition, which outlasts the aggregator; None while no site is named.
+
+    It is never false, because updates of usual length and direction can still be wrong.
+    """
+    if progress is None:
+        known = find(before.get("conditions") or (), CONDITION)
+        return Finding(CONDITION, True, known["reason"], known.get("message", "")) if known else None
+    named = [f"{site.name}: {each.statement} {each.remedy}" for site in progress.sites for each in site.update_verdicts]
+    return Finding(CONDITION, True, reasons.UNUSUAL_UPDATES, " ".join(named)) if named else None

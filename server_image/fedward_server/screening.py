@@ -1,0 +1,279 @@
+"""Measure the length and direction of single updates, refuse absurd ones, and name sites with unusual ones.
+
+This finds faults, not attacks: a site reports its own cases and steps. With secure aggregation nothing is measured.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from statistics import median
+
+import numpy as np
+
+from fedward_protocol.encodings.packed import BLOCK
+from fedward_protocol.encodings.updates import unshared_tensors
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import UPDATE_REFUSED, Reason, RefusedError
+from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, Values, blocks
+from fedward_server.events import Measure, UpdateArrived
+
+ABSURD = 100.0
+"""An update is refused if it is this many times as long as expected, and also longer than the model."""
+LONG = 10.0
+"""An update is unusual if it is this many times as long as expected."""
+LEAST_AGREEMENT = 0.2
+"""The mean cosine from which the other sites have a common direction that an update can oppose."""
+OPPOSITION = 0.75
+"""An update is opposed if its mean cosine is below this share of the others' agreement, negated."""
+LEAST_PROGRESS = 0.2
+"""A round whose mean update is shorter than this share of the mean length has converged: honest updates cancel."""
+ROUNDS_IN_A_ROW = 5
+"""A site is named for long or opposed updates after so many of them in a row."""
+_SAMPLED_VALUES = 1 << 19
+"""The most values of all updates together from which directions are estimated."""
+
+
+def trained_tensors(model: Layout, plan: Plan) -> frozenset[str]:
+    """Return the shared tensors without statistics, whose scale follows that of each site's scans."""
+    weights = frozenset(name for name in model.offsets if not name.endswith(STATISTICS))
+    return weights - unshared_tensors(model, plan.model)
+
+
+def norm_of(values: BlockSource, model: Layout, tensors: Collection[str]) -> float:
+    """Return the L2 norm of some tensors, and check that all tensors are finite.
+
+    Raises:
+        RefusedError: NOT_FINITE.
+    """
+    total = 0.0
+    for name, start, stop in blocks(model, BLOCK):
+        block = values.read(name, start, stop)
+        with np.errstate(over="ignore", invalid="ignore"):
+            squares = float(np.einsum("i,i->", block, block))
+            if not math.isfinite(squares):  # float32 overflows from values of 1e19
+                squares = float(np.einsum("i,i->", block, block, dtype=np.float64))
+        if not math.isfinite(squares):
+            raise RefusedError(Reason.NOT_FINITE, f"in tensor {name[:80]!r}")
+        if name in tensors:
+            total += squares
+    return math.sqrt(total)
+
+
+# ---------------------------------------------------------------- lengths
+
+
+def screen(
+    updates: Sequence[UpdateArrived], conducts: Mapping[str, Conduct], plan: Plan, model_norm: Callable[[], float]
+) -> dict[str, Measure]:
+    """Compare the lengths of a round's updates, and mark the absurd ones as refused.
+
+    Args:
+        updates: the round's updates, in any order. Masked ones, and those that an earlier release has received, have
+            no norm and get no measure.
+        conducts: each site's earlier rounds.
+        plan: the job's plan.
+        model_norm: returns the norm of the round's model. It is called only if an update is suspect.
+    """
+    measures = {}
+    for update in updates:
+        if update.norm is None:
+            continue
+        expected = _expected_norms(update, updates)
+        typical = median(expected) if expected else 0.0
+        # The site's own last update counts too, because the fault may be that the others' are too short.
+        reference = max(typical, conducts.get(update.site, Conduct()).last_norm)
+        # A gateway clips an update before it adds noise, so that length is the hospital's choice.
+        has_noise = update.release is not None and update.release.epsilon > 0
+        is_refused = not has_noise and update.norm > ABSURD * reference > 0
+        if is_refused:
+            whole = model_norm()
+            # With a model of zeros and only one other update, either update could be the faulty one.
+            is_refused = update.norm > whole and (whole > 0 or len(expected) > 1)
+        measures[update.site] = Measure(norm=update.norm, expected_norm=typical or None, is_refused=is_refused)
+    left = len(updates) - sum(each.is_refused for each in measures.values())
+    if left < plan.aggregation.fewest_updates:  # a robust rule needs them all, and withstands the absurd ones
+        return {site: each.model_copy(update={"is_refused": False}) for site, each in measures.items()}
+    return measures
+
+
+def _expected_norms(update: UpdateArrived, updates: Sequence[UpdateArrived]) -> list[float]:
+    """Return the length that each comparable site's update suggests for this one.
+
+    More steps make an update longer, and so do fewer cases, whose noise averages out less. A site with a filter that
+    this one lacks is not comparable, because filters can shorten an update by any factor.
+    """
+    filters = _filters_of(update)
+    return [
+        other.norm * max(1.0, _work_ratio(update, other), other.samples / max(update.samples, 1))
+        for other in updates
+        if other.site != update.site and other.norm and _filters_of(other) <= filters
+    ]
+
+
+def _work_ratio(update: UpdateArrived, other: UpdateArrived) -> float:
+    if update.report.steps and other.report.steps:
+        return update.report.steps / other.report.steps
+    return update.samples / max(other.samples, 1)
+
+
+def _filters_of(update: UpdateArrived) -> frozenset[str]:
+    return frozenset(update.release.filters if update.release else ())
+
+
+# ---------------------------------------------------------------- directions
+
+
+class Directions:
+    """Estimates the cosines between updates from evenly spaced values, so that memory does not grow.
+
+    Args:
+        model: the layout of the updates.
+        tensors: the tensors to compare.
+        sites: the sites of the rows that `take` receives.
+    """
+
+    def __init__(self, model: Layout, tensors: Collection[str], sites: Sequence[str]) -> None:
+        self._tensors = tensors
+        self._sites = sites
+        size = sum(spec.size for spec in model.specs if spec.name in tensors)
+        self._stride = max(1, math.ceil(size * len(sites) / _SAMPLED_VALUES))
+        while math.gcd(self._stride, 30) > 1:  # or it would hit the same place of every kernel
+            self._stride += 1
+        self._sample = np.zeros((len(sites), math.ceil(size / self._stride)), np.float32)
+        self._seen = 0
+
+    def take(self, name: str, rows: Sequence[Values]) -> None:
+        """Sample the next block of a tensor, with a row for each site."""
+        if name not in self._tensors:
+            return
+        first = -self._seen % self._stride
+        column = (self._seen + first) // self._stride
+        for sample, row in zip(self._sample, rows, strict=True):
+            taken = row[first :: self._stride]
+            sample[column : column + taken.size] = taken
+        self._seen += rows[0].size
+
+    def add_to(self, measures: Mapping[str, Measure], shares: Mapping[str, float]) -> dict[str, Measure]:
+        """Return the measures with the directions of all updates that are not zero."""
+        norms = np.sqrt(np.einsum("ij,ij->i", self._sample, self._sample, dtype=np.float64))
+        moved = [each for each in zip(self._sites, self._sample, norms, strict=True) if each[2] > 0]
+        count = len(moved)
+        if count < 2:
+            return dict(measures)
+        total = sum(row / norm for _, row, norm in moved)
+        cosine_sums = {site: float(np.einsum("i,i->", row / norm, total)) - 1 for site, row, norm in moved}
+        all_pairs = sum(cosine_sums.values())
+        mean = sum(row * np.float64(shares[site]) for site, row, _ in moved)
+        mean_length = sum(shares[site] * norm for site, _, norm in moved)
+        has_progress = math.sqrt(np.einsum("i,i->", mean, mean)) > LEAST_PROGRESS * mean_length
+        found = dict(measures)
+        for site in measures.keys() & cosine_sums.keys():
+            other_pairs = (count - 1) * (count - 2)
+            agreement = (all_pairs - 2 * cosine_sums[site]) / other_pairs if other_pairs else None
+            cosine = cosine_sums[site] / (count - 1)
+            is_opposed = agreement is not None and agreement > LEAST_AGREEMENT and cosine < -OPPOSITION * agreement
+            direction = {"cosine": cosine, "others_cosine": agreement, "is_opposed": is_opposed and has_progress}
+            found[site] = measures[site].model_copy(update=direction)
+        return found
+
+
+# ---------------------------------------------------------------- verdicts
+
+
+class Code(StrEnum):
+    """What is unusual about a site's updates, the gravest first."""
+
+    REFUSED = UPDATE_REFUSED
+    OPPOSED = "UpdatesOpposed"
+    LONG = "UpdatesLong"
+
+
+_REMEDIES = {
+    Code.REFUSED: "Ask the hospital to check its trainer's log, its scans' intensities and its GPU.",
+    Code.OPPOSED: "Ask the hospital to check its labels and its trainer. Very different data can also cause this.",
+    Code.LONG: "Ask the hospital to check its scans' intensities and its filters, or aggregate with NormClippedMean.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The rounds in which a site's updates were unusual in one way, and the measure of the last of them."""
+
+    code: Code
+    rounds: int
+    last_round: int
+    last: Measure
+
+    @property
+    def statement(self) -> str:
+        last = self.last
+        when = f"round {self.last_round}"
+        if self.rounds > 1:
+            when = f"{self.rounds} rounds, most recently {when}"
+        if self.code is Code.OPPOSED:
+            cosines = f"cosine {last.cosine:.2f} with theirs, {last.others_cosine:.2f} among theirs"
+            return f"The site's update pointed against the other sites' in {when} ({cosines})."
+        lengths = f"length {last.norm:.3g}" + (f", expected {last.expected_norm:.3g}" if last.expected_norm else "")
+        if self.code is Code.LONG:
+            return f"The site's update was far longer than the other sites' in {when} ({lengths})."
+        return f"The site's update was absurdly long and was left out of the model in {when} ({lengths})."
+
+    @property
+    def remedy(self) -> str:
+        return _REMEDIES[self.code]
+
+
+@dataclass(frozen=True, slots=True)
+class _Tally:
+    verdict: Verdict
+    in_a_row: int
+    is_named: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Conduct:
+    """What a site's updates have shown so far.
+
+    Attributes:
+        last_norm: the length of its last update that was not refused; 0 before the first.
+    """
+
+    last_norm: float = 0.0
+    tallies: tuple[_Tally, ...] = ()
+
+    @property
+    def verdicts(self) -> list[Verdict]:
+        """The verdicts with enough evidence, the gravest first. They last for the whole job."""
+        return [tally.verdict for tally in self.tallies if tally.is_named]
+
+    def after(self, round_number: int, measure: Measure, plan: Plan) -> Conduct:
+        """Return the conduct after one more update."""
+        last_norm = self.last_norm if measure.is_refused else measure.norm
+        return Conduct(last_norm, tuple(self._count(round_number, measure, _codes_of(measure, plan))))
+
+    def _count(self, round_number: int, measure: Measure, codes: Collection[Code]) -> Iterator[_Tally]:
+        before = {tally.verdict.code: tally for tally in self.tallies}
+        for code in Code:
+            tally = before.get(code)
+            if code in codes:
+                tally = tally or _Tally(Verdict(code, 0, round_number, measure), 0, is_named=False)
+                in_a_row = tally.in_a_row + 1
+                is_named = tally.is_named or code is Code.REFUSED or in_a_row >= ROUNDS_IN_A_ROW
+                yield _Tally(Verdict(code, tally.verdict.rounds + 1, round_number, measure), in_a_row, is_named)
+            elif tally is not None:
+                yield replace(tally, in_a_row=0)
+
+
+def _codes_of(measure: Measure, plan: Plan) -> set[Code]:
+    if measure.is_refused:
+        return {Code.REFUSED}
+    codes = set()
+    if measure.expected_norm and measure.norm > LONG * measure.expected_norm:
+        codes.add(Code.LONG)
+    # In an exact fit, sites send how their gradients differ from the pooled one, and these differences cancel.
+    if measure.is_opposed and not plan.training.penalties:
+        codes.add(Code.OPPOSED)
+    return codes
