@@ -9,25 +9,31 @@ from typing import Any
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.specification import is_softmax, output_names
 from fedward_imaging.training.description import DESCRIPTION
-from fedward_protocol.plan import Network, Plan
+from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.pretrained import PRETRAINED
 
 _SCHEMA = "https://github.com/Project-MONAI/MONAI-extra-test-data/releases/download/0.8.1/meta_schema_20240725.json"
 _TRANSFORMERS = ("SwinUNETR", "UNETR")
 _LICENCE = """\
 The weights in models/ come with no licence. Those who trained the model decide on one, within their agreements with
-the hospitals. State it here, and authors and copyright in configs/metadata.json, in the copy that you pass on.
+the hospitals. State it here{metadata} in the copy that you pass on.
 
 The configuration and the Python files come from Fedward, under the Apache License, Version 2.0:
 https://www.apache.org/licenses/LICENSE-2.0
 """
 
 
-def metadata(plan: Plan, network: Network) -> dict[str, Any]:
+def metadata(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None = None) -> dict[str, Any]:
     """Return `configs/metadata.json` of a segmentation, with the mandatory keys of MONAI's bundle specification."""
     channels = plan.data.modalities
     image = _tensor(plan, "magnitude", ", ".join(channels), channels)
     prediction = _tensor(plan, "labels" if is_softmax(plan) else "classes", "n/a", output_names(plan))
+    if is_softmax(plan) and label_values:
+        # MONAI Label takes this as the legend of the label map, which has the data set's values.
+        values = {each.region: each.value for each in label_values}
+        background, *regions = output_names(plan)
+        named = {str(values[region]): region for region in regions if region in values}
+        prediction["channel_def"] = {"0": background} | named
     return {
         "schema": _SCHEMA,
         "version": "1.0.0",
@@ -46,11 +52,12 @@ def metadata(plan: Plan, network: Network) -> dict[str, Any]:
     }
 
 
-def licence(plan: Plan) -> str:
+def licence(plan: Plan, *, has_metadata: bool = True) -> str:
     """Return the file LICENSE, which MONAI requires. Fedward can grant no rights to the weights."""
+    text = _LICENCE.format(metadata=", and authors and copyright in configs/metadata.json," if has_metadata else "")
     if plan.model.initial:
-        return f"{_LICENCE}\nThe job started from existing weights, whose terms and notices also apply.\n"
-    return f"{_LICENCE}\nNOTICE names the terms of the pretrained weights.\n" if notice(plan) else _LICENCE
+        return f"{text}\nThe job started from existing weights, whose terms and notices also apply.\n"
+    return f"{text}\nNOTICE names the terms of the pretrained weights.\n" if notice(plan) else text
 
 
 def notice(plan: Plan) -> dict[str, str]:

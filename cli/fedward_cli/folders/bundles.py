@@ -10,16 +10,16 @@ from pathlib import Path
 
 from fedward.weights import read_weights
 from fedward_cli.folders.bundle_metadata import notice
+from fedward_cli.folders.classifier_bundle import classifier_files
 from fedward_cli.folders.label_values import read_label_values
 from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.stripping import carries_covariance, strip_weights
-from fedward_imaging.classification.head import SOLVER
 from fedward_imaging.doubts.encoder_file import copy_encoder
 from fedward_imaging.segmentation.probe_weights import BACKBONE
 from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_imaging.training.pretrained import find_weights
-from fedward_protocol.classifier import architecture_of
+from fedward_protocol.classifier import SOLVER, architecture_of
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 from fedward_protocol.reasons import RefusedError
@@ -44,6 +44,7 @@ def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str,
     """
     description = describe(plan, None, thresholds).model_dump(mode="json", by_alias=True)
     write_files(folder.bundle, {DESCRIPTION: json.dumps(description, indent=2) + "\n", **notice(plan)})
+    write_files(folder.bundle, classifier_files(plan, thresholds))
     weights = _cleared_weights(folder)
     if not architecture_of(plan.model).is_frozen:
         _add_weights(folder.model, weights)

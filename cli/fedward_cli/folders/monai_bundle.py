@@ -9,7 +9,10 @@ from importlib import resources
 from typing import Any
 
 from fedward_cli.folders.bundle_metadata import licence, metadata, notice
+from fedward_cli.folders.bundle_sources import copied_sources
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.regions import region_names
+from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_imaging.segmentation.probe_weights import BACKBONE
 from fedward_imaging.segmentation.specification import is_softmax, network_arguments, slice_plane
@@ -28,7 +31,7 @@ _TRAINING = "fedward_imaging.training"
 _MODULES = {DINOV2_PROBE: "dinov2_probe", MOBILENET_UNET: "mobilenet_unet", RESNET_UNET: "resnet_unet"}
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
-    "{'filename_or_obj': x.meta['filename_or_obj']})"
+    "{'filename_or_obj': x.meta.get('filename_or_obj', 'scan')})"
 )
 _SLICE_AXIS_LAST = (
     "$lambda x: monai.transforms.Orientation(('ASR', 'RSA', 'RAS')[x.shape[1:].index(1)], labels=None)(x)"
@@ -102,7 +105,7 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
         **notice(plan),
         "LICENSE": licence(plan),
         DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
-        "configs/metadata.json": _json(metadata(plan, network)),
+        "configs/metadata.json": _json(metadata(plan, network, values)),
         "configs/inference.json": _json(_inference(plan, network, values)),
         "load.py": _loader("inference.json"),
     }
@@ -112,18 +115,12 @@ def _sources(plan: Plan, network: Network) -> dict[str, str]:
     """Return the Python source files, by name, of the job's network and inferer if MONAI lacks them."""
     modules = []
     if network.name in _MODULES:
-        modules += [(_SEGMENTATION, _MODULES[network.name]), (_SEGMENTATION, "slice_network")]
+        modules += [f"{_SEGMENTATION}.{_MODULES[network.name]}", f"{_SEGMENTATION}.slice_network"]
     if plan.model.is_probe:
-        modules += [(_TRAINING, "dinov2"), (_PROTOCOL, "dinov2_sizes")]
+        modules += [f"{_TRAINING}.dinov2", f"{_PROTOCOL}.dinov2_sizes"]
     if plan.training.fit_windows:
-        modules += [(_SEGMENTATION, "fitted_windows"), (_PROTOCOL, "window_sizes")]
-    sources = {}
-    for package, name in modules:
-        text = (resources.files(package) / f"{name}.py").read_text(encoding="utf-8")
-        for prefix in (_SEGMENTATION, _TRAINING, _PROTOCOL):
-            text = text.replace(f"{prefix}.", "")
-        sources[f"{name}.py"] = text
-    return sources
+        modules += [f"{_SEGMENTATION}.fitted_windows", f"{_PROTOCOL}.window_sizes"]
+    return copied_sources(modules)
 
 
 def _loader(config: str, build: str = _OF_NETWORK_DEF) -> str:
@@ -152,7 +149,7 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
         "preprocessing": {
             "_target_": "Compose",
             "transforms": [
-                {"_target_": "LoadImaged", "keys": "image", "ensure_channel_first": True},
+                *_loading(plan),
                 *(_ORIENT_2D if is_2d else ()),
                 # The copy keeps the grid before resampling, and the record of how to undo the cropping.
                 {"_target_": "CopyItemsd", "keys": "image", "names": "cropped"},
@@ -166,7 +163,9 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
             "transform": "@preprocessing",
         },
         "dataloader": {"_target_": "DataLoader", "dataset": "@dataset", "batch_size": 1},
-        "inferer": _inferer(plan),
+        "windows": _inferer(plan),
+        # MONAI Deploy names these two arguments, and adds every other prepared tensor.
+        "inferer": "$lambda inputs, network, **others: @windows(inputs, network)",
         "postprocessing": {"_target_": "Compose", "transforms": _postprocessing(plan, label_values)},
         "evaluator": {
             "_target_": "SupervisedEvaluator",
@@ -178,6 +177,28 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
         },
         "run": ["$@weights", "$@evaluator.run()"],
     }
+
+
+def _loading(plan: Plan) -> list[dict[str, Any]]:
+    """Return the transforms that read a scan with the model's channels first. A picture may be grey or in colour."""
+    load: dict[str, Any] = {"_target_": "LoadImaged", "keys": "image"}
+    # A step of its own, because MONAI Deploy removes LoadImaged.
+    steps = [load, {"_target_": "EnsureChannelFirstd", "keys": "image"}]
+    if len(plan.training.patch) != 2:
+        return steps
+    colours = [colour_index(name) for name in wanted_channels(plan.data)]
+    converted = "x.convert('RGB')"
+    if colours == [0, 1, 2]:
+        steps.append({"_target_": "Lambdad", "keys": "image", "func": "$lambda x: x[[0, 0, 0]] if len(x) == 1 else x"})
+    elif len(colours) == 1 and colours[0] is not None:
+        converted += f".getchannel({colours[0]})"
+    elif set(colours) == {None}:
+        converted += ".convert('F')"
+    else:
+        return steps
+    converter = f"$lambda x: x if len(x.getbands()) == 1 and x.mode != 'P' else {converted}"
+    load["reader"] = {"_target_": "PILReader", "converter": converter}
+    return steps
 
 
 def _constructor(plan: Plan, network: Network) -> dict[str, Any]:

@@ -1,4 +1,7 @@
-"""DINOv2 (Oquab et al., 2024, https://arxiv.org/abs/2304.07193), as timm builds it, with the published weights."""
+"""DINOv2 (Oquab et al., 2024, https://arxiv.org/abs/2304.07193), as timm builds it, with the published weights.
+
+A delivered bundle contains a copy of this file, so it imports nothing of Fedward but `dinov2`.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,8 @@ from typing import Any
 
 import timm
 import torch
+from safetensors.torch import load_file
 
-from fedward.weights import read_weights
 from fedward_imaging.training.dinov2 import TIMM_NAME, in_colour, load_published
 from fedward_imaging.training.dinov2 import is_published as is_published
 
@@ -48,5 +51,4 @@ class Backbone(torch.nn.Module):
 
     def load_published(self, file: Path) -> None:
         """Load the safetensors file of facebook/dinov2-small."""
-        published = {name: torch.from_numpy(values) for name, values in read_weights(file).items()}
-        load_published(self.vit, published)
+        load_published(self.vit, load_file(file))

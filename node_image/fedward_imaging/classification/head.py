@@ -1,4 +1,7 @@
-"""The linear head on a frozen backbone's features, as tensors that a federation exchanges."""
+"""The linear head on a frozen backbone's features, as tensors that a federation exchanges.
+
+A delivered bundle contains a copy of this file, so it imports only NumPy and `logistic`.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.classification.logistic import Floats
-from fedward_protocol.classifier import SOLVER as SOLVER
 
 Tensors: TypeAlias = dict[str, NDArray[np.float32]]
 
@@ -31,6 +33,11 @@ def first_head(features: int, logits: int) -> Tensors:
         BIAS: np.zeros(logits, np.float32),
         MEAN: np.zeros(features, np.float32),
     }
+
+
+def pooled(slices: NDArray[np.float32], *, is_volume: bool) -> NDArray[np.float32]:
+    """Return a case's features (features,). The maximum over slices keeps a finding that only one of them shows."""
+    return np.concatenate([slices.mean(axis=0), slices.max(axis=0)]) if is_volume else slices[0].copy()
 
 
 def equal_length(features: Floats) -> Floats:

@@ -9,6 +9,7 @@ import torch
 from numpy.typing import NDArray
 
 from fedward_imaging.classification.backbone import Backbone
+from fedward_imaging.classification.head import pooled
 from fedward_imaging.classification.network import Network
 from fedward_protocol.classifier import architecture_of, has_volumes
 from fedward_protocol.plan import Plan
@@ -30,9 +31,8 @@ class FrozenFeatures:
         self.backbone.eval().to(device)
 
     def __call__(self, pictures: torch.Tensor) -> NDArray[np.float32]:
-        """Return a case's features (features,). The maximum over slices keeps a finding that only one of them shows."""
-        slices = self.backbone.describe(pictures).cpu().numpy()
-        return np.concatenate([slices.mean(axis=0), slices.max(axis=0)]) if self._has_volumes else slices[0].copy()
+        """Return a case's features (features,)."""
+        return pooled(self.backbone.describe(pictures).cpu().numpy(), is_volume=self._has_volumes)
 
 
 def network_logits(network: Network, pictures: torch.Tensor) -> NDArray[np.float32]:

@@ -1,4 +1,7 @@
-"""Logistic regression for several targets at once. An unknown class adds nothing to the loss."""
+"""Logistic regression for several targets at once. An unknown class adds nothing to the loss.
+
+A delivered bundle contains a copy of this file, so it imports only NumPy.
+"""
 
 from __future__ import annotations
 

@@ -11,7 +11,8 @@ import torch
 from torch.nn import functional
 
 from fedward.weights import read_weights
-from fedward_imaging.classification.pictures import chosen_slices, in_colour
+from fedward_imaging.classification.pictures import in_colour
+from fedward_imaging.classification.slices import chosen_slices
 from fedward_imaging.doubts.pooling import Floats
 from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 

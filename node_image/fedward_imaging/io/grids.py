@@ -1,4 +1,7 @@
-"""Where voxels lie, and how arrays turn between a file's axes and the closest right-anterior-superior (RAS) axes."""
+"""Where voxels lie, and how arrays turn between a file's axes and the closest right-anterior-superior (RAS) axes.
+
+A delivered bundle contains a copy of this file, so it imports only NumPy and NiBabel.
+"""
 
 from __future__ import annotations
 

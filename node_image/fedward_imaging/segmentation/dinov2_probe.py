@@ -105,6 +105,9 @@ class DINOv2Probe(SliceNetwork):
         smooth: torch.Tensor = interpolate(coarse, filters.shape[1:], mode="bilinear")[0]
         return smooth + (of_filters @ filters.flatten(1)).reshape(smooth.shape)
 
+    def __prepare_scriptable__(self) -> nn.Module:
+        raise NotImplementedError("a DINOv2Probe has no TorchScript form; use load.py or models/model.pt")
+
     def _segment(self, pictures: torch.Tensor) -> torch.Tensor:
         assert self.head.bias is not None
         # A job's first model needs no features, and neither does a check of shapes.

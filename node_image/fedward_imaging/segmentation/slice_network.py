@@ -5,6 +5,8 @@ A delivered bundle contains a copy of this file, so it imports only PyTorch.
 
 from __future__ import annotations
 
+import copy
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 
@@ -66,6 +68,16 @@ class SliceNetwork(nn.Module, ABC):
             return logits
         axis = 2 + self.mirror_axis
         return (logits + self._segment_slices(images.flip(axis)).flip(axis)) / 2
+
+    def __prepare_scriptable__(self) -> nn.Module:
+        """Give `torch.jit.script` a trace for prediction, which takes any size; it cannot compile these classes."""
+        network = copy.deepcopy(self).eval()
+        kernel = self.encoder.state_dict()[self.first_kernel]
+        size = [2 * SIZE_MULTIPLE] * (2 if self.slice_axis is None else 3)
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", torch.jit.TracerWarning)  # about the check of the size
+            traced = torch.jit.trace(network, kernel.new_zeros(1, kernel.shape[1], *size), check_trace=False)  # type: ignore[no-untyped-call]
+        return nn.Sequential(traced)
 
     def _segment_slices(self, images: torch.Tensor) -> torch.Tensor:
         if self.slice_axis is None:

@@ -12,6 +12,7 @@ from fedward_imaging.datasets.names import is_ct, wanted_channels
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
 from fedward_imaging.survey.measurements import Scale, scale_of
+from fedward_imaging.training.grey_range import lacks_eight_bits
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
@@ -50,14 +51,6 @@ def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64] | N
 def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
     """Return the positions of the channels that are 0 throughout, if the job takes such a channel as missing."""
     return [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]
-
-
-def lacks_eight_bits(values: NDArray[np.float32], normalization: Normalization) -> bool:
-    """Return whether a channel has another range than the 8-bit pictures of its job, and would show nothing."""
-    if normalization.method != "window" or (normalization.lower, normalization.upper) != (0, 255):
-        return False
-    lowest, highest = float(values.min()), float(values.max())
-    return lowest < highest and not (lowest >= 0 and 1 < highest <= 255)
 
 
 def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization) -> str | None:

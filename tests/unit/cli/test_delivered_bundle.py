@@ -147,3 +147,26 @@ def test_a_researchers_bundle_is_delivered_with_a_loader(plan):
         "scripts/losses.py": "x = 1",
         "scripts/networks/unet.py": "y = 2",
     }
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(("name", "size"), [("MobileNetUNet", (48, 16, 3)), ("ResNetUNet", (16, 48))])
+def test_monai_exports_a_slice_network_to_torchscript_for_any_size(plan, name, size, tmp_path, monkeypatch):
+    import torch
+    from monai.bundle import ckpt_export
+
+    from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
+    from fedward_imaging.segmentation.resnet_unet import ResNetUNet
+
+    network = {"MobileNetUNet": MobileNetUNet, "ResNetUNet": ResNetUNet}[name](len(size), 4, 3, mirror_axis=0).eval()
+    training = plan.training.model_copy(update={"patch": (32, 32, 1)[: len(size)]})
+    model = Model(network=Network(name=name, args={"mirror_axis": 0}))
+    bundle = deliver(plan.model_copy(update={"model": model, "training": training}), network, tmp_path)
+    torch.save(network.state_dict(), bundle / "models/model.pt")
+    monkeypatch.syspath_prepend(bundle)
+
+    ckpt_export(config_file=str(bundle / "configs/inference.json"), bundle_root=str(bundle))
+
+    images = torch.randn(2, 4, *size)
+    with torch.no_grad():
+        torch.testing.assert_close(torch.jit.load(bundle / "models/model.ts")(images), network(images))

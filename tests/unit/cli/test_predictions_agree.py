@@ -33,6 +33,26 @@ def plain_monai(bundle, files):
     return written
 
 
+def as_monai_deploy(bundle, file):
+    """Predict as MONAI Deploy 4.0 does: from a loaded scan, with named arguments and all prepared tensors."""
+    import torch
+    from monai.bundle import ConfigParser
+    from monai.transforms import LoadImage
+
+    config = ConfigParser()
+    config.read_config(bundle / "configs/inference.json")
+    config["bundle_root"] = str(bundle)
+    config.get_parsed_content("weights")
+    before, after = (config.get_parsed_content(name) for name in ("preprocessing", "postprocessing"))
+    before.transforms, after.transforms = before.transforms[1:], after.transforms[:-1]  # LoadImaged and SaveImaged
+    prepared = before({"image": LoadImage()(file)})
+    others = {name: each[None] for name, each in prepared.items() if name != "image" and torch.is_tensor(each)}
+    network = config.get_parsed_content("network").eval()
+    with torch.no_grad():
+        logits = config.get_parsed_content("inferer")(inputs=prepared["image"][None], network=network, **others)
+    return after(prepared | {"pred": logits[0]})["pred"].numpy()[0]
+
+
 def assert_scores(metrics, masks, truth):
     for each in models.VALUES:
         score = models.dice(masks[each["region"]], truth == each["value"])
@@ -57,10 +77,11 @@ def test_volumes(activation, channels, spacing, tmp_path):
 
     written = plain_monai(bundle, scan)
     expected = models.voxels(written)
-    masks = masks_of(expected)
+    outputs = json.loads((bundle / "configs/metadata.json").read_text())["network_data_format"]["outputs"]
+    legend = outputs["pred"]["channel_def"]  # MONAI Label names a label map's values by it
+    masks = {name: expected == int(value) for value, name in legend.items() if name != "background"}
     if activation == "sigmoid":
-        outputs = json.loads((bundle / "configs/metadata.json").read_text())["network_data_format"]["outputs"]
-        masks = {name: expected[..., int(index)] == 1 for index, name in outputs["pred"]["channel_def"].items()}
+        masks = {name: expected[..., int(index)] == 1 for index, name in legend.items()}
         expected = np.select([masks["kidney"], masks["Liver_lobe"], masks["spleen"]], [2, 300, 7])
     assert_scores(metrics, masks, models.voxels(data / "labelsTr/b.nii.gz"))
     assert nibabel.load(written).affine == pytest.approx(models.AFFINE, abs=1e-4)
@@ -106,6 +127,21 @@ def test_pictures(channels, grid, tmp_path):
     assert {row["volume_ml"] for row in models.table(tmp_path / "out")} == {""}
 
 
+@pytest.mark.parametrize("channels", [("xray",), ("green",), ("red", "green", "blue")])
+def test_a_picture_in_any_mode(channels, tmp_path):
+    plan = models.organ_plan(channels, models.VALUES, activation="softmax", patch=[16, 16])
+    run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
+    colours = Image.fromarray(np.random.default_rng(0).integers(1, 256, (20, 26, 3), np.uint8))
+    grey = colours.convert("L")
+    scan = tmp_path / "scan.png"
+    for picture in (grey, grey.convert("RGB"), colours.convert("RGBA"), colours.convert("P")):
+        picture.save(scan)
+        assert models.predict(run, scan, "--out", tmp_path / "out", "--overwrite") == 0
+        found = np.array(Image.open(tmp_path / "out/scan.png"))
+        assert len(np.unique(found)) > 2
+        assert (found != models.voxels(plain_monai(run / "bundle", [scan])).squeeze().T).sum() <= 1, picture.mode
+
+
 @pytest.mark.parametrize("grid", [{"spacing": [1.8, 1.3]}, {"resize": True}], ids=["spacing", "resize"])
 @pytest.mark.parametrize("shape", [(20, 26), (20, 26, 1), (20, 1, 26)])
 def test_single_slices_in_any_plane(shape, grid, tmp_path):
@@ -137,3 +173,4 @@ def test_a_network_with_deep_supervision(tmp_path):
     found = models.voxels(tmp_path / "out/scan.nii.gz")
     assert len(np.unique(found)) > 2
     assert (models.voxels(plain_monai(run / "bundle", [scan])) != found).sum() <= 1, "rounding may decide a tie"
+    assert (as_monai_deploy(run / "bundle", scan) != found).sum() <= 1

@@ -1,0 +1,130 @@
+"""Apply the classifier in this folder without Fedward: python classify.py SCAN [SCAN ...].
+
+From Python: `from classify import Classifier`, then `Classifier().predict("scan.png")`.
+It reads pictures and NIfTI files, runs on the CPU, and makes none of the checks and repairs of `fedward predict`.
+It needs the packages in requirements.txt.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import nibabel
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from PIL import Image, ImageOps
+from safetensors.torch import load_file
+
+from fedward_imaging.classification.backbone import Backbone, is_published
+from fedward_imaging.classification.head import logits_of, pooled
+from fedward_imaging.classification.layers import Layers
+from fedward_imaging.classification.logistic import Floats, log_probabilities
+from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
+from fedward_imaging.io.grids import Grid, coincide
+
+
+class Classifier:
+    """The trained classifier of a bundle, by default of the one that contains this file."""
+
+    def __init__(self, bundle: str | Path = Path(__file__).parent) -> None:
+        self._settings = settings = json.loads(Path(bundle, "configs/classifier.json").read_bytes())
+        self._counts = [target["logits"] for target in settings["targets"]]
+        weights = Path(bundle, "models/model.safetensors")
+        self._tensors = load_file(weights)
+        self._layers: Layers | None = None
+        if not settings["is_frozen"]:
+            self._layers = Layers(settings["patch"], settings["depth"], settings["features"], sum(self._counts))
+            self._layers.load_state_dict({name: self._tensors[name] for name in self._layers.state_dict()})
+            self._backbone = self._layers.eval().backbone
+            return
+        published = weights if is_published(self._tensors) else weights.with_name("dinov2-small.safetensors")
+        if not published.exists():
+            raise FileNotFoundError(f"save model.safetensors of facebook/dinov2-small as {published}")
+        self._backbone = Backbone(settings["patch"][:2], settings["depth"]).eval()
+        self._backbone.load_published(published)
+
+    def predict(self, *files: str | Path) -> dict[str, dict[str, Any]]:
+        """Return each target's "predicted" class and its "probabilities" by class.
+
+        Args:
+            files: one file with all channels of a scan, or one for each channel in the model's order.
+
+        Raises:
+            ValueError: the files do not suit the model.
+        """
+        settings = self._settings
+        image = _read_scan([Path(each) for each in files], settings["colours"])
+        if (image.shape[3] > 1) != (len(settings["patch"]) == 3):
+            raise ValueError(f"the model is for {'volumes' if len(settings['patch']) == 3 else '2D images'}")
+        scalings = [SimpleNamespace(**each) for each in settings["scalings"]]
+        logits = self._logits(cut_into_pictures(image, settings["patch"], settings["slice_axis"], scalings))
+        if not np.isfinite(logits).all():
+            raise ValueError("the model's output is not finite; check the scan for NaN")
+        results = {}
+        for target, logarithms in zip(settings["targets"], log_probabilities(logits, self._counts), strict=True):
+            values, threshold = np.exp(logarithms[0]).tolist(), target["threshold"]
+            position = values.index(max(values)) if threshold is None else int(values[1] >= threshold)
+            probabilities = dict(zip(target["classes"], values, strict=True))
+            results[target["name"]] = {"predicted": target["classes"][position], "probabilities": probabilities}
+        return results
+
+    def _logits(self, pictures: torch.Tensor) -> Floats:
+        slices = self._backbone.describe(pictures)
+        if self._layers is not None:
+            return self._layers.decide([slices]).detach().numpy()
+        features = pooled(slices.numpy(), is_volume=len(self._settings["patch"]) == 3)
+        return logits_of(features[None], {name: each.numpy() for name, each in self._tensors.items()})
+
+
+def _read_scan(files: list[Path], colours: list[int | None]) -> NDArray[np.float32]:
+    """Return (channels, X, Y, Z). `colours` has each channel's position in a colour picture, if it is a colour."""
+    if len(files) not in (1, len(colours)):
+        raise ValueError(f"the model takes {len(colours)} channels; give one file with all of them, or one for each")
+    channels = []
+    grids = []
+    for number, file in enumerate(files):
+        if file.name.lower().endswith((".nii", ".nii.gz")):
+            values, grid = _read_nifti(file)
+        else:
+            values, grid = _read_picture(file, colours if len(files) == 1 else colours[number : number + 1])
+        channels += list(np.moveaxis(grid.to_ras(values), 3, 0))
+        grids.append(grid)
+    if len(channels) != len(colours):
+        raise ValueError(f"the model takes {len(colours)} channels, and the files have {len(channels)}")
+    shapes = {each.shape for each in channels}
+    if len(shapes) > 1 or not all(coincide(each.ras_affine, grids[0].ras_affine, channels[0].shape) for each in grids):
+        raise ValueError("the channels do not lie on one grid; resample them")
+    return as_viewed(np.stack(channels).astype(np.float32), is_turned=grids[0].is_turned)
+
+
+def _read_nifti(file: Path) -> tuple[NDArray[Any], Grid]:
+    loaded: Any = nibabel.load(file)
+    shape = (*loaded.shape, 1)[:3]
+    return loaded.get_fdata(dtype=np.float32).reshape(*shape, -1), Grid(shape, loaded.affine)
+
+
+def _read_picture(file: Path, colours: list[int | None]) -> tuple[NDArray[Any], Grid]:
+    with file.open("rb") as stream, Image.open(stream) as opened:
+        is_grey = len(opened.getbands()) == 1 and opened.mode not in ("P", "1")
+        if getattr(opened, "n_frames", 1) > 1 and opened.format != "MPO":
+            raise ValueError(f"{file} has several frames; save a volume as NIfTI")
+        if not is_grey and any(";16" in str(tile[3]) for tile in opened.tile):
+            raise ValueError(f"{file} has 16 bits for each colour; use fedward predict")
+        picture = ImageOps.exif_transpose(opened)
+        planes = [picture] * 3 if is_grey else list(picture.convert("RGB").split())
+        grey = picture if is_grey else picture.convert("RGB").convert("F")
+    if len(colours) > 1 and None in colours:
+        colours = [None]  # a picture holds only one channel that is no colour
+    values = np.stack([np.asarray(grey if each is None else planes[each]).T for each in colours], axis=-1)[:, :, None]
+    return values, Grid(values.shape[:3], np.eye(4), is_picture=True)
+
+
+if __name__ == "__main__":
+    classifier = Classifier()
+    for scan in sys.argv[1:]:
+        sys.stdout.write(json.dumps({scan: classifier.predict(scan)}) + "\n")

@@ -1,0 +1,51 @@
+"""The layers of a fine-tuned classifier: backbone, attention over slices, and a linear layer.
+
+A delivered bundle contains a copy of this file, so it imports only PyTorch and `backbone`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import torch
+
+from fedward_imaging.classification.backbone import Backbone
+
+_ATTENTION_WIDTH = 128
+
+
+class SliceAttention(torch.nn.Module):
+    """A weighted mean of slices, by gated attention (Ilse et al., 2018, https://arxiv.org/abs/1802.04712)."""
+
+    def __init__(self, features: int) -> None:
+        super().__init__()
+        self.content = torch.nn.Linear(features, _ATTENTION_WIDTH)
+        self.gate = torch.nn.Linear(features, _ATTENTION_WIDTH)
+        self.score = torch.nn.Linear(_ATTENTION_WIDTH, 1, bias=False)
+
+    def forward(self, slices: torch.Tensor) -> torch.Tensor:
+        """Return the features (features,) of a volume, given those of its slices (slices, features)."""
+        scores: torch.Tensor = self.score(self.content(slices).tanh() * self.gate(slices).sigmoid())
+        return (scores.float().softmax(dim=0) * slices).sum(dim=0)
+
+
+class Layers(torch.nn.Module):
+    """A classifier of pictures, or of volumes if `patch` has three numbers. One picture has so many `features`."""
+
+    def __init__(self, patch: Sequence[int], depth: int, features: int, logits: int) -> None:
+        super().__init__()
+        self.backbone = Backbone(patch[:2], depth)
+        self.attention = SliceAttention(features) if len(patch) == 3 else None
+        self.head = torch.nn.Linear(features, logits)
+
+    def forward(self, cases: Sequence[torch.Tensor]) -> torch.Tensor:
+        """Return the logits (cases, logits), given each case's pictures (slices, channels, height, width)."""
+        features = self.backbone(torch.cat(list(cases)))
+        return self.decide(features.split([len(pictures) for pictures in cases]))
+
+    def decide(self, cases: Sequence[torch.Tensor]) -> torch.Tensor:
+        """Return the logits (cases, logits), given the features of each case's slices."""
+        normalised = [torch.nn.functional.layer_norm(slices, slices.shape[1:]) for slices in cases]
+        pooled = [self.attention(slices) if self.attention else slices[0] for slices in normalised]
+        logits: torch.Tensor = self.head(torch.stack(pooled))
+        return logits

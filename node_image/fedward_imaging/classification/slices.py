@@ -1,0 +1,50 @@
+"""Cut an image into the pictures that the backbone takes.
+
+A delivered bundle contains a copy of this file, so it imports only NumPy, PyTorch and `grey_range`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch.nn import functional
+
+from fedward_imaging.training.grey_range import Scaling, grey_range
+
+
+def cut_into_pictures(
+    image: NDArray[np.float32], patch: Sequence[int], slice_axis: int, scalings: Sequence[Scaling]
+) -> torch.Tensor:
+    """Return float16 (slices, channels, height, width) from 0 to 1, of an image (channels, X, Y, Z)."""
+    width, height, *most_slices = patch
+    if most_slices:
+        stack = np.moveaxis(image, 1 + slice_axis, 1)
+        stack = stack[:, :, ::-1, ::-1]  # front or head at the top, as a viewer shows them
+        chosen = chosen_slices(stack, most_slices[0])
+    else:
+        stack = np.moveaxis(image, 3, 1)
+        chosen = [0]
+    channels = []
+    for values, normalization in zip(stack, scalings, strict=True):
+        black, white = grey_range(values, normalization)
+        scaled = ((torch.from_numpy(values[chosen]) - black) / (white - black)).clamp(0, 1)
+        upright = scaled.transpose(1, 2)[:, None]
+        channels.append(functional.interpolate(upright, (height, width), mode="bilinear", antialias=True))
+    return torch.cat(channels, dim=1).half()
+
+
+def as_viewed(image: NDArray[np.float32], *, is_turned: bool) -> NDArray[np.float32]:
+    """Turn a single slice of CT or MR on RAS axes, so that it equals a viewer's PNG of it."""
+    return image[:, ::-1, ::-1] if is_turned and image.shape[3] == 1 else image
+
+
+def chosen_slices(stack: NDArray[np.float32], most: int) -> list[int]:
+    """Return evenly spaced slices of (channels, slices, A, B), out of those that show anything."""
+    shows_anything = (stack.max(axis=(2, 3)) > stack.min(axis=(2, 3))).any(axis=0)
+    candidates = np.flatnonzero(shows_anything) if shows_anything.any() else np.arange(stack.shape[1])
+    count = min(most, len(candidates))
+    middles = (np.arange(count) + 0.5) * len(candidates) / count
+    return [int(candidates[int(middle)]) for middle in middles]

@@ -1,0 +1,46 @@
+"""Which values of a channel a classifier shows as black and as white.
+
+A delivered bundle contains a copy of this file, so it imports only NumPy.
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+_BRIGHTNESS = 0.449
+_CONTRAST = 0.226
+"""Mean and standard deviation of ImageNet's photographs, to which standardised channels are scaled."""
+
+
+class Scaling(Protocol):
+    """The fields of a plan's `Normalization` that decide on the range."""
+
+    @property
+    def method(self) -> str: ...
+    @property
+    def lower(self) -> float: ...
+    @property
+    def upper(self) -> float: ...
+
+
+def grey_range(values: NDArray[np.float32], normalization: Scaling) -> tuple[float, float]:
+    """Return the values of a channel that are shown as black and as white."""
+    if lacks_eight_bits(values, normalization):
+        return float(values.min()), float(values.max())
+    if normalization.method == "window":
+        return normalization.lower, normalization.upper
+    measured = values[values != 0] if normalization.method == "nonzero" and values.any() else values
+    span = (float(measured.std(dtype=np.float64)) or 1.0) / _CONTRAST
+    black = float(measured.mean(dtype=np.float64)) - _BRIGHTNESS * span
+    return black, black + span
+
+
+def lacks_eight_bits(values: NDArray[np.float32], normalization: Scaling) -> bool:
+    """Return whether a channel has another range than the 8-bit pictures of its job, and would show nothing."""
+    if normalization.method != "window" or (normalization.lower, normalization.upper) != (0, 255):
+        return False
+    lowest, highest = float(values.min()), float(values.max())
+    return lowest < highest and not (lowest >= 0 and 1 < highest <= 255)

@@ -1,0 +1,74 @@
+"""A classifier's bundle predicts without Fedward as `fedward predict` does."""
+
+import csv
+import re
+import runpy
+import sys
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.cli import trained_models as models
+from tests.unit.imaging.classification.factories import DIAGNOSIS, SHAPE, classifier_plan, published_backbone
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_cli.folders.bundles import write_classifier_bundle
+from fedward_cli.folders.run import Folder
+from fedward_protocol.classifier import scored_classes
+from fedward_protocol.tensors import read_tensors, write_tensors
+
+pytestmark = pytest.mark.torch
+
+
+def write_scans(folder, *, is_volume):
+    folder.mkdir()
+    if is_volume:
+        models.save(folder / "volume.nii.gz", models.draw()[0], models.AFFINE)
+        return
+    colours = Image.fromarray(np.random.default_rng(0).integers(0, 256, (20, 26, 3), np.uint8))
+    for mode in ("L", "RGB", "P"):
+        colours.convert(mode).save(folder / f"{mode}.png")
+
+
+@pytest.mark.parametrize(
+    ("channels", "patch", "trained_blocks"),
+    [
+        (("CT",), [28, 14, 3], 0),
+        (("T2",), [28, 14, 3], 1),
+        (("red", "green", "blue"), [28, 14], 1),
+        (("xray",), [14, 28], 1),
+    ],
+)
+def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, tmp_path, monkeypatch):
+    if not trained_blocks:
+        published_backbone()
+    plan = classifier_plan((DIAGNOSIS, SHAPE), channels, args={"trained_blocks": trained_blocks}, patch=patch)
+    tensors = read_tensors(agent.create_model(plan, tmp_path))
+    head = tensors["head.weight"]  # a new one is zero, which would hide any difference
+    tensors["head.weight"] = (
+        np.random.default_rng(0).normal(0, 0.02 if trained_blocks else 0.001, head.shape).astype("f")
+    )
+    folder = Folder(tmp_path / "run")
+    folder.make()
+    write_tensors(folder.model, tensors)
+    write_classifier_bundle(folder, plan, {scored_classes(plan.data.targets)[0].key: 0.01})
+    write_scans(tmp_path / "scans", is_volume=len(patch) == 3)
+    assert models.predict(folder.bundle, tmp_path / "scans", "--out", tmp_path / "out") == 0
+
+    assert not any(re.search(r"(from|import) fedward", each.read_text()) for each in folder.bundle.glob("*.py"))
+    monkeypatch.syspath_prepend(folder.bundle)
+    for module in folder.bundle.glob("*.py"):  # so that they are forgotten after the test
+        monkeypatch.setitem(sys.modules, module.stem, None)
+        monkeypatch.delitem(sys.modules, module.stem)
+    classifier = runpy.run_path(str(folder.bundle / "classify.py"))["Classifier"]()
+    for row in csv.DictReader((tmp_path / "out/predictions.csv").read_text("utf-8-sig").splitlines()):
+        (scan,) = (tmp_path / "scans").glob(f"{row['case']}.*")
+        for target, found in classifier.predict(scan).items():
+            expected = {name: float(row[f"probability_{target}_{name}"]) for name in found["probabilities"]}
+            assert all(0.01 < each < 0.99 for each in expected.values())
+            assert found == {
+                "predicted": row[f"predicted_{target}"],
+                "probabilities": pytest.approx(expected, abs=1e-4),
+            }
+    with pytest.raises(ValueError, match="channels"):
+        classifier.predict(scan, scan)
