@@ -157,13 +157,14 @@ class Cohorts:
         """Remember the number of validation cases in a trainer's hello."""
         self._announced[token.job.uid] = validation_cases
 
-    def cap_counts(self, received: Report, token: JobToken) -> None:
-        """Cap the count of each validation mean at the site's number of cases, in place. The means keep their values.
+    def cap_counts(self, received: Report, token: JobToken, part: Part = "validation") -> None:
+        """Cap the count of each mean at the number of cases in a split, in place. The means keep their values.
 
-        A count of labels or voxels would otherwise pass `minCases`. A program may cut a case of the cohort into
-        slices, so the number that it has announced is accepted too. Scores of single cases count their own patients.
+        A count of labels or voxels would otherwise pass `minCases`. A program may cut a validation case into slices,
+        so the number that it has announced is accepted too. Scores of single cases count their own patients.
         """
-        most = max(self._size(token, "validation").cases, self._announced.get(token.job.uid, 0))
+        announced = self._announced.get(token.job.uid, 0) if part == "validation" else 0
+        most = max(self._size(token, part).cases, announced)
         if not most or received.summaries.moments:
             return
         for mean in received.metrics.values():

@@ -143,10 +143,10 @@ class Outgoing:
 
     async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
         cases = take_cases(received, self._allowance)
-        if self._cohorts is not None and not received.test:
-            self._cohorts.cap_counts(received, self._token)
+        part: Part = "test" if received.test else "validation"
+        if self._cohorts is not None:
+            self._cohorts.cap_counts(received, self._token, part)
         evaluation = egress.evaluation(received, self._token.min_cases, self._plan.evaluation.most_metrics)
-        part: Part = "test" if evaluation.test else "validation"
         patients = self._patients(part)
         evaluations.release(received, evaluation, self._token, self._plan, patients)
         if self._request != _Request(evaluation.model_digest, evaluation.test):

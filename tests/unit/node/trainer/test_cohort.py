@@ -254,6 +254,19 @@ async def test_no_mean_counts_more_cases_than_the_cohort_has(site, hub, start, m
     assert (dice.sum, dice.count) == (pytest.approx(2.1), 3)
 
 
+async def test_no_mean_of_a_test_counts_more_cases_than_the_cohort_has(site, hub, start):
+    site.plan = site.plan.model_copy(update={"data": DATA})
+    await start()
+    call = await site.connect()
+    hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=pb.ModelRef(digest=MODEL), test=True)))
+    await call.read()
+    voxels = {"dice": pb.MeanMetric(sum=700, count=1000)}
+    await call.write(pb.SiteMessage(evaluation=pb.Evaluation(model_digest=MODEL, test=True, metrics=voxels)))
+    dice = (await hub.receive("evaluation")).metrics["dice"]
+    call.cancel()
+    assert (dice.sum, dice.count) == (pytest.approx(2.1), 3)
+
+
 async def test_the_labels_of_one_case_do_not_pass_for_enough_cases(site, hub, make_update):
     (await site.connect(site.hello(validation_cases=1), min_cases=5)).cancel()
     assert (await hub.receive("hello")).validation_cases == 0
