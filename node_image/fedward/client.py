@@ -165,12 +165,12 @@ class Federation:
             self._connect()
         while (message := self._receive()) is not None and "finish" not in message:
             if "task" in message:
+                working_folder.note_differences(self._job)
                 task = Task(self, message["task"])
                 yield task
                 task._end()
 
     def _connect(self) -> None:
-        working_folder.note_left_behind(self._job)
         self._socket.connect(self._job.socket or "")
         self._is_connected = True
         cases = {"training": self.training_cases, "validation": self.validation_cases, "skipped": self.skipped_cases}

@@ -1,4 +1,4 @@
-"""Choose a training program's working folder, and list the imported modules that its job does not include."""
+"""Choose a training program's working folder, and note where a local run differs from one at a hospital."""
 
 from __future__ import annotations
 
@@ -6,61 +6,125 @@ import ast
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from fedward.job_file import Job
 
 LEFT_BEHIND = "modules-left-behind"
 """The name of a file in the state folder, which lists the imported modules that a hospital would not receive."""
-_STARTED_IN = "FEDWARD_STARTED_IN"
+SHARED = "files-shared"
+"""The name of a file in the state folder, which lists what the program has changed in a folder that sites share."""
 _LISTS_A_FOLDER = re.compile(r"\b(getcwd|cwd|listdir|Path)\(\)")
+_TEXT_METHODS = frozenset(
+    {
+        "count",
+        "endswith",
+        "find",
+        "partition",
+        "replace",
+        "rfind",
+        "rpartition",
+        "rsplit",
+        "split",
+        "startswith",
+        "strip",
+    }
+)
+
+
+@dataclass(slots=True)
+class _Start:
+    """The folder in which this process was started.
+
+    Attributes:
+        shared: if the program runs there, the names in its code with the time of their last change.
+        modules: the number of imported modules at the last check.
+    """
+
+    folder: Path | None = None
+    shared: dict[str, int] = field(default_factory=dict)
+    modules: int = 0
+
+
+_start = _Start()
 
 
 def enter(program: Path, job: Job) -> None:
-    """Change to a writable folder of this site, unless the program may need files of the current one."""
+    """Change to a writable folder of this site, unless the program may need files of a writable current one."""
     script = job.plan["model"].get("script") or {}
-    start = Path.cwd()
-    os.environ[_STARTED_IN] = str(start)
+    start = _start.folder = Path.cwd()
     if script.get("include"):
         os.chdir(program.parent)
-    elif not _may_read(start, script):
-        own = job.state / "working-folder"
-        own.mkdir(exist_ok=True)
-        os.chdir(own)
-
-
-def note_left_behind(job: Job) -> None:
-    """List the modules that were imported from the folder in which the program was started."""
-    if _STARTED_IN not in os.environ or not (job.plan["model"].get("script") or {}).get("files"):
         return
-    start = Path(os.environ[_STARTED_IN])
-    found = []
+    sources = list(script.get("files", {}).values())
+    names = _names_in(sources or [program.read_text(errors="replace")], script.get("args", ()))
+    # The root, where a container starts by default, has none of the program's files.
+    may_read = start != Path("/") and (not sources or _may_read(start, sources, names))
+    # Links cannot stand in for the folder above.
+    if may_read and (os.access(start, os.W_OK) or ".." in names):
+        others = (name for name in names - {".", ".."} if not job.state.is_relative_to(start / name))
+        _start.shared = {name: _changed_at(start / name) for name in others}
+        return
+    own = job.state / "working-folder"
+    own.mkdir(exist_ok=True)
+    for entry in start.iterdir() if may_read else ():
+        with suppress(FileExistsError):
+            (own / entry.name).symlink_to(entry)
+    os.chdir(own)
+
+
+def note_differences(job: Job) -> None:
+    """List the modules that were imported from the start folder, and the named files that were changed there."""
+    start = _start.folder
+    if start is None or not (job.plan["model"].get("script") or {}).get("files"):
+        return
+    if changed := [name for name, before in _start.shared.items() if _changed_at(start / name) != before]:
+        (job.state / SHARED).write_text("\n".join(sorted(changed)))
+    if _start.modules != len(sys.modules):
+        _start.modules = len(sys.modules)
+        if found := sorted(_modules_from(start)):
+            (job.state / LEFT_BEHIND).write_text("\n".join(found))
+
+
+def _modules_from(folder: Path) -> Iterator[str]:
     for name, module in list(sys.modules.items()):
         file = getattr(module, "__dict__", {}).get("__file__")
-        base = start.joinpath(*name.split("."))
-        if file in (f"{base}.py", f"{base}/__init__.py") and not name.startswith("fedward"):
-            found.append(name)
-    if found:
-        (job.state / LEFT_BEHIND).write_text("\n".join(sorted(found)))
+        if isinstance(file, str) and not name.startswith("fedward"):
+            path = file.removesuffix(".py").removesuffix("/__init__")
+            if path.removesuffix(name.replace(".", "/")) in (f"{folder}/", f"{folder}/src/"):
+                yield name
 
 
-def _may_read(folder: Path, script: dict[str, Any]) -> bool:
-    """Return whether a script may read from its start folder. The root, where a container starts, never counts."""
-    sources = script.get("files", {}).values()
-    if folder == Path("/"):
-        return False
-    if not sources or any(map(_LISTS_A_FOLDER.search, sources)):
-        return True
-    texts = {each.rpartition("=")[2] for each in script.get("args", ())}.union(*map(_strings_in, sources))
-    names = {text.removeprefix("./").partition("/")[0] for text in texts} - {""}
-    return any(os.path.lexists(folder / name) for name in names)
+def _changed_at(path: Path) -> int:
+    with suppress(OSError, ValueError):  # most texts of a program name no file
+        return path.stat().st_mtime_ns
+    return 0
+
+
+def _may_read(folder: Path, sources: Iterable[str], names: Iterable[str]) -> bool:
+    return any(map(_LISTS_A_FOLDER.search, sources)) or any(os.path.lexists(folder / name) for name in names)
+
+
+def _names_in(sources: Iterable[str], arguments: Iterable[str]) -> set[str]:
+    """Return the first part of each text in a program that could be a relative path."""
+    texts = {each.rpartition("=")[2] for each in arguments}.union(*map(_strings_in, sources))
+    return {text.removeprefix("./").partition("/")[0] or ("." if text == "./" else "") for text in texts} - {""}
 
 
 def _strings_in(source: str) -> Iterator[str]:
+    """Yield a module's strings, except those like the dots of `name.split(".")` and of `f"{name}.{ending}"`."""
     with suppress(SyntaxError, ValueError):
+        no_paths: set[ast.AST] = set()
         for node in ast.walk(ast.parse(source.removeprefix("\ufeff"))):
-            if isinstance(node, ast.Constant) and isinstance(node.value, str):
-                yield node.value
+            match node:
+                case ast.Call(func=ast.Attribute(attr=method), args=arguments) if method in _TEXT_METHODS:
+                    no_paths.update(arguments)
+                case ast.Call(func=ast.Attribute(attr="join", value=separator)):
+                    no_paths.add(separator)
+                case ast.JoinedStr(values=[_, *others]):
+                    no_paths.update(each for each in others if getattr(each, "value", "") == ".")
+                case ast.Constant(value=str(text)) if node not in no_paths:
+                    yield text

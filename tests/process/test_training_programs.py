@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import shutil
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -16,6 +19,7 @@ from hack.forks import forked_programs
 from tests.process.toy_federation import federate
 from tests.unit.node.factories import make_plan
 
+from fedward import Job
 from fedward_node.trainer import program as trainer_program
 from fedward_node.trainer.program import FreshPodError, ProgramProcess, Task, create_first_model
 from fedward_node.trainer.watchdog import Watchdog
@@ -355,8 +359,8 @@ async def test_only_a_program_that_keeps_crashing_asks_for_a_fresh_pod(tmp_path,
 def test_sites_write_into_their_own_folders_and_the_run_names_a_programs_mistakes(tmp_path, monkeypatch):
     (tmp_path / "code").mkdir()
     (tmp_path / "helpers.py").touch()
-    text = SMALL.format(work="model['w'] += 1; print(federation.site, file=open('last.pt', 'w'))")
-    (tmp_path / "code/train.py").write_text("import helpers" + text.replace("task.load(model)", "pass"))
+    text = SMALL.format(work="model['w'] += 1; print(federation.site.split('.')[0], file=open('last.pt', 'w'))")
+    (tmp_path / "code/train.py").write_text(text.replace("task.load(model)", "import helpers"))
     monkeypatch.chdir(tmp_path)
     settings = ("sites.names=[north,south]", "rounds.count=1")
     result = federate(tmp_path, overrides=settings, program=tmp_path / "code/train.py")
@@ -369,3 +373,28 @@ def test_a_program_that_names_a_file_of_the_working_directory_still_finds_it(tmp
     (tmp_path / "settings.txt").touch()
     monkeypatch.chdir(tmp_path)
     assert first_model(tmp_path, "open('settings.txt')", processes=1)["w"] == 1
+
+
+def test_a_run_warns_if_sites_overwrite_a_file_of_the_working_directory(tmp_path, monkeypatch):
+    (tmp_path / "last.pt").touch()
+    (tmp_path / "train.py").write_text(
+        SMALL.format(work="model['w'] += 1; print(task.round, file=open('last.pt', 'w'))")
+    )
+    monkeypatch.chdir(tmp_path)
+    settings = ("sites.names=[north]", "rounds.count=1", "evaluation.metric=accuracy")
+    result = federate(tmp_path, overrides=settings, program=tmp_path / "train.py")
+    assert ["last.pt" in each.detail for each in result.problems if each.reason == "FilesShared"] == [True]
+
+
+def test_a_program_reads_and_writes_although_its_images_workdir_is_read_only(tmp_path):
+    if not shutil.which("unshare") or subprocess.run(["unshare", "-rm", "true"], capture_output=True).returncode:
+        pytest.skip("needs user namespaces")
+    app = tmp_path / "app"
+    app.mkdir()
+    (app / "settings.txt").write_text("found")
+    (app / "train.py").write_text("open('last.pt', 'w').write(open('settings.txt').read())")
+    Job({"model": {"script": {"entry": str(app / "train.py")}}}, "north", (), tmp_path).write(tmp_path / "job.json")
+    script = 'mount --bind -o ro "$0" "$0" && cd "$0" && "$1" -m fedward "$0/train.py"'
+    variables = os.environ | {"FEDWARD_JOB": str(tmp_path / "job.json")}
+    subprocess.run(["unshare", "-rm", "sh", "-c", script, app, sys.executable], env=variables, check=True)
+    assert (tmp_path / "working-folder/last.pt").read_text() == "found"

@@ -13,6 +13,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 REASON = "ModelUnchanged"
 _NOT_LOADED = "ModelNotLoaded"
 _LEFT_BEHIND = "ModuleLeftBehind"
+_SHARED = "FilesShared"
 _SHOWN_ROUNDS = 5
 
 
@@ -40,7 +41,7 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
     """Yield the warnings that local sites' programs have left in their state folders."""
     # The tracker's image lacks these modules.
     from fedward.exchange import NOT_LOADED, NOT_LOADED_WARNING, UNCHANGED, UNCHANGED_REMEDY
-    from fedward.working_folder import LEFT_BEHIND
+    from fedward.working_folder import LEFT_BEHIND, SHARED
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
     for site in sites:
@@ -53,6 +54,13 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
             modules = listed((state / LEFT_BEHIND).read_text().split())
             detail = f"the program imported {modules}, which a hospital would not receive; add --root . or --include"
             yield Problem(reason=_LEFT_BEHIND, detail=detail, site=site)
+        if (state / SHARED).exists():
+            names = listed((state / SHARED).read_text().splitlines())
+            detail = (
+                f"the program ran in your working directory and changed {names} there, which all local sites share; "
+                "add --root . to give each site a copy of the project"
+            )
+            yield Problem(reason=_SHARED, detail=detail, site=site)
 
 
 def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:
