@@ -165,7 +165,7 @@ def end_jobs(federation: Federation, jobs: dict[str, list[str]]) -> tuple[set[st
 
 
 def start_sites(federation: Federation, count: int, policy: dict[str, Any]) -> list[str]:
-    """Start the hub's operator, and those of the sites one by one: together they would lose their Leases."""
+    """Start the hub's operator, and those of the sites one by one."""
     sites = [federation.invite(f"site-{number}", policy) for number in range(count)]
     operator = federation.start_hub()
     for started, site in enumerate(sites, 1):

@@ -31,7 +31,7 @@ ingressProxy:
 
 # The operator runs the FederatedJobs.
 operator:
-  # With 2 replicas, the second takes over within seconds if the first fails.
+  # With 2 replicas, the second takes over within seconds if the first stops, and after a minute if it is lost.
   replicas: 1
   resources:
     requests: {cpu: 100m, memory: 128Mi}

@@ -372,6 +372,11 @@ class Federation:
         assert operator.process.poll() is not None
         return self._start(operator.name, [*operator.arguments, *more], crash)
 
+    def shorten_hub_lease(self) -> None:
+        """Let the Lease of a killed hub operator expire after a second, instead of a minute."""
+        path = f"/apis/coordination.k8s.io/v1/namespaces/{self.system}/leases/fedward-hub"
+        self.hub.patch(path, {"spec": {"leaseDurationSeconds": 1}})
+
     def _start(self, name: str, arguments: list[str], crash: tuple[str, int] | None) -> Operator:
         operator = Operator(self.folder, name, arguments, crash, self.variables)
         self.running.append(operator)

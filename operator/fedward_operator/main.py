@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import itertools
 import json
 import logging
 import os
+import signal
 import uuid
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from datetime import timedelta
 from pathlib import Path
@@ -16,14 +18,16 @@ from pathlib import Path
 from fedward_operator import handlers
 from fedward_operator.api.common import check_positive, parse_duration
 from fedward_operator.diagnosis import Level, check_namespace
-from fedward_operator.kube.client import Client, UnavailableError, load_configuration
+from fedward_operator.kube.client import ApiError, Client, UnavailableError, load_configuration
 from fedward_operator.kube.controller import Manager
 from fedward_operator.kube.election import LeaderElection, LeadershipLostError
 from fedward_operator.metrics import Metrics
 from fedward_operator.roles import PROGRESS_PERIOD_S as PROGRESS_PERIOD_S  # its released import path
 from fedward_protocol import logs, probes
+from fedward_protocol.backoff import Backoff
 
 _log = logging.getLogger(__name__)
+_BACKOFF = Backoff(first=0.5, cap=5.0)
 
 LEADERSHIP_LOST, UNUSABLE = 1, 2
 """Exit codes: another replica leads; an argument cannot be used."""
@@ -38,6 +42,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if options.role == "check":
             return asyncio.run(run_check(options))
         asyncio.run(run(options))
+    except asyncio.CancelledError:
+        _log.info("received SIGTERM while starting")
     except LeadershipLostError as error:
         _log.critical(str(error))
         return LEADERSHIP_LOST
@@ -69,13 +75,43 @@ async def run(options: argparse.Namespace) -> None:
         identity = os.environ.get("POD_NAME") or str(uuid.uuid4())
         manager = Manager(client, LeaderElection(client, options.namespace, lease, identity), metrics.watch_restarted)
         metrics.add(manager.samples)
-        resources.enter_context(probes.serve(options.metrics, metrics.registry, lambda: None, manager.unhealthy))
+        start = _Start()
+        resources.enter_context(probes.serve(options.metrics, metrics.registry, start.problem, manager.unhealthy))
         if is_hub:
             add_hub_controllers(options, manager, metrics)
             await handlers.run(handlers.hub, manager)
         else:
-            await add_site_controllers(options, manager, metrics, resources)
+            await start.retry(lambda: add_site_controllers(options, manager, metrics, resources))
             await handlers.run(handlers.site, manager, options.namespace)
+
+
+class _Start:
+    """Repeats the first requests of a process while its API server is away."""
+
+    def __init__(self) -> None:
+        self._problem: str | None = None
+
+    def problem(self) -> str | None:
+        """Return why the process is not ready."""
+        return self._problem
+
+    async def retry(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Run a step until the API server has answered it. SIGTERM cancels it: Kopf does not handle signals yet."""
+        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        assert task is not None
+        loop.add_signal_handler(signal.SIGTERM, task.cancel)
+        for failures in itertools.count(1):
+            try:
+                await step()
+                break
+            except (ApiError, UnavailableError) as error:
+                if isinstance(error, ApiError) and error.is_final:
+                    raise
+                self._problem = f"waiting for the API server: {error}"
+                _log.warning("waiting for the API server", extra={"error": str(error)})
+            await asyncio.sleep(_BACKOFF.after(failures))
+        self._problem = None
+        loop.remove_signal_handler(signal.SIGTERM)
 
 
 def add_hub_controllers(options: argparse.Namespace, manager: Manager, metrics: Metrics) -> None:

@@ -42,6 +42,7 @@ def test_two_operators_create_one_authority_which_remains_after_a_restart(federa
     north.certificate().verify_directly_issued_by(certificates(made["tls.crt"])[0])
     for each in (first, second):
         each.kill()
+    federation.shorten_hub_lease()
     federation.start_hub(authority=CREATE)
     south = Invitation(federation, "south")
     assert south.request_certificate() == 201

@@ -105,6 +105,7 @@ def test_each_transition_has_one_event(running):
     assert before["Planned"] == 1
     assert 1 <= before["Starting"] <= 1 + waits, before
     hub.kill()
+    federation.shorten_hub_lease()
     federation.start_hub()
     end_pod(federation.hub, the_pod(federation.hub, federation.namespace, "aggregator"), 0)
     federation.wait_for("brain", "Completed", "True")

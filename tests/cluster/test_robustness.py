@@ -167,6 +167,27 @@ def test_operators_recover_from_an_outage_of_a_hospitals_api_server(running):
     wait_until("no trainer", has_trainer, is_it=lambda left: not left)
 
 
+def test_a_sites_operator_waits_for_its_api_server_when_it_starts_and_can_be_stopped_meanwhile(running):
+    federation, north, _, site = running
+
+    def restart_without_server(ended):
+        waiting = federation.restart(ended)
+        wait_until("it is not ready", lambda: "waiting for the API server" in (waiting.get("/readyz") or ""))
+        return waiting
+
+    site.kill()
+    federation.hospital.stop_api_server()
+    try:
+        site = restart_without_server(site)
+        site.stop()
+        assert site.process.returncode == 0
+        restart_without_server(site)
+    finally:
+        federation.hospital.start_api_server()
+    federation.patch("brain", {"suspend": True})
+    wait_until("no trainer", lambda: jobs(federation.hospital, north), is_it=lambda left: not left)
+
+
 @pytest.mark.parametrize(("end", "code"), [(Operator.kill, -signal.SIGKILL), (Operator.stop, 0)])
 def test_a_standby_takes_over(running, end, code):
     federation, _, hub, _ = running
@@ -174,6 +195,8 @@ def test_a_standby_takes_over(running, end, code):
     wait_until("it is ready to take over", lambda: standby.get("/readyz"), is_it=lambda seen: seen == "ready\n")
     end(hub)
     assert hub.process.returncode == code
+    if code:
+        federation.shorten_hub_lease()
     federation.patch("brain", {"suspend": True})
     federation.wait_for("brain", "Suspended", "True")
 

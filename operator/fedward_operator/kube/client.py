@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import json
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
@@ -104,6 +105,12 @@ class Client:
 
     async def __aexit__(self, *_: object) -> None:
         await self._rest.close()
+
+    def with_own_queue(self) -> Self:
+        """Return a client whose requests do not wait behind those of this one. It is closed together with this one."""
+        other = copy.copy(self)
+        other._limit = asyncio.Semaphore(_MAX_CONCURRENT_REQUESTS)
+        return other
 
     async def authorization(self) -> dict[str, str]:
         token = await self.configuration.get_api_key_with_prefix("BearerToken")

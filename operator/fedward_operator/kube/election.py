@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections.abc import Awaitable
 from datetime import UTC, datetime
 from typing import Any
 
@@ -13,10 +14,13 @@ from fedward_operator.kube.kinds import LEASE
 
 _log = logging.getLogger(__name__)
 
-LEASE_DURATION_S = 10.0
+LEASE_DURATION_S = 60.0
+"""How long other replicas wait for a leader that has ended without releasing the Lease."""
 RETRY_PERIOD_S = 2.0
-RENEW_DEADLINE_S = 7.0
+RENEW_DEADLINE_S = 45.0
 """A leader that could not renew for this long stops, before anybody else may start."""
+_REQUEST_TIMEOUT_S = 10.0
+"""Short enough that a dead connection leaves time for further requests before the deadline."""
 
 
 class LeadershipLostError(Exception):
@@ -27,10 +31,13 @@ class LeaderElection:
     """One candidate for one Lease."""
 
     def __init__(self, client: Client, namespace: str, name: str, identity: str) -> None:
-        self._client, self._namespace, self._name, self._identity = client, namespace, name, identity
+        self._client = client.with_own_queue()  # a renewal must not wait behind the controllers' requests
+        self._namespace, self._name, self._identity = namespace, name, identity
         self.is_leader = self._is_taken = False
         self._renewed_at = 0.0
         self._observed: tuple[str, float] = ("", 0.0)
+        self._written: Object | None = None
+        self._is_failing = False
 
     async def acquire(self) -> None:
         """Wait until this replica leads."""
@@ -49,36 +56,48 @@ class LeaderElection:
         Raises:
             LeadershipLostError: another replica holds it, or it could not be renewed in time.
         """
-        loop = asyncio.get_running_loop()
-        while True:
-            await asyncio.sleep(RETRY_PERIOD_S)
-            started = loop.time()
-            try:
-                async with asyncio.timeout(max(self._renewed_at + RENEW_DEADLINE_S - started, 0.1)):
-                    renewed = await self._try()
-            except TimeoutError:
-                renewed = False
-            if renewed:
-                self._renewed_at = started
-            elif self._is_taken:
-                raise LeadershipLostError(f"another replica holds the Lease {self._namespace}/{self._name}")
-            elif loop.time() - self._renewed_at >= RENEW_DEADLINE_S:
-                message = f"could not renew the Lease {self._namespace}/{self._name} for {RENEW_DEADLINE_S:g} s"
-                raise LeadershipLostError(message)
+        try:
+            while True:
+                async with asyncio.timeout_at(self._renewed_at + RENEW_DEADLINE_S):
+                    await self._renew()
+        except TimeoutError:
+            message = f"could not renew the Lease {self._namespace}/{self._name} for {RENEW_DEADLINE_S:g} s"
+            raise LeadershipLostError(message) from None
 
     async def release(self) -> None:
         """Let another replica take over at once."""
         try:
-            lease = await self._client.get(LEASE, self._namespace, self._name)
-            if (lease.get("spec") or {}).get("holderIdentity") == self._identity:
-                lease["spec"] |= {"holderIdentity": "", "leaseDurationSeconds": 1}
-                await self._client.replace(LEASE, lease)
-        except (ApiError, UnavailableError) as error:
+            async with asyncio.timeout(_REQUEST_TIMEOUT_S):
+                while not await self._try_release():
+                    _log.debug("a cancelled renewal has changed the Lease")
+        except (ApiError, UnavailableError, TimeoutError) as error:
             _log.info("the Lease was not released and will expire", extra={"error": str(error)})
+
+    async def _try_release(self) -> bool:
+        lease = await self._client.get(LEASE, self._namespace, self._name)
+        if (lease.get("spec") or {}).get("holderIdentity") == self._identity:
+            lease["spec"] |= {"holderIdentity": "", "leaseDurationSeconds": 1}
+            try:
+                await self._client.replace(LEASE, lease)
+            except ApiError as error:
+                if not error.is_conflict:
+                    raise
+                return False
+        return True
+
+    async def _renew(self) -> None:
+        """Wait for a retry period, and try to renew the Lease once."""
+        await asyncio.sleep(RETRY_PERIOD_S)
+        started = asyncio.get_running_loop().time()
+        # One request is enough while nobody else writes, as in client-go: the resource version shows if somebody has.
+        if (self._written is not None and await self._write(self._written)) or await self._try():
+            self._renewed_at = started
+        elif self._is_taken:
+            raise LeadershipLostError(f"another replica holds the Lease {self._namespace}/{self._name}")
 
     async def _try(self) -> bool:
         try:
-            lease = await self._client.get(LEASE, self._namespace, self._name)
+            lease = await self._call(self._client.get(LEASE, self._namespace, self._name))
         except ApiError as error:
             return error.is_gone and await self._write(None)
         except UnavailableError:
@@ -108,8 +127,30 @@ class LeaderElection:
             "leaseTransitions": before.get("leaseTransitions", 0) + (1 if lease and is_new else 0),
         }
         metadata = lease["metadata"] if lease else {"namespace": self._namespace, "name": self._name}
+        send = self._client.replace if lease else self._client.create
         try:
-            await (self._client.replace if lease else self._client.create)(LEASE, LEASE.manifest(metadata, spec=spec))
+            self._written = await self._call(send(LEASE, LEASE.manifest(metadata, spec=spec)))
         except (ApiError, UnavailableError):
-            return False
-        return True
+            self._written = None
+        return self._written is not None
+
+    async def _call(self, request: Awaitable[Object]) -> Object:
+        """Await a request for a limited time, and log the first of a series of failures."""
+        try:
+            async with asyncio.timeout(_REQUEST_TIMEOUT_S):
+                answer = await request
+        except TimeoutError:
+            silence = UnavailableError(f"no answer within {_REQUEST_TIMEOUT_S:g} s")
+            self._report(silence)
+            raise silence from None
+        except (ApiError, UnavailableError) as error:
+            if not (isinstance(error, ApiError) and (error.is_gone or error.is_conflict)):
+                self._report(error)
+            raise
+        self._is_failing = False
+        return answer
+
+    def _report(self, error: Exception) -> None:
+        if not self._is_failing:
+            _log.warning("a request for the Lease failed, trying again", extra={"error": str(error)})
+        self._is_failing = True

@@ -30,7 +30,10 @@ from fedward_operator.site.sharing import published
 async def add_controllers(
     options: argparse.Namespace, manager: Manager, metrics: Metrics, resources: AsyncExitStack
 ) -> None:
-    """Create a hospital's caches and controllers. They keep working while the hub is away."""
+    """Create a hospital's caches and controllers. They keep working while the hub is away.
+
+    All requests come before anything is added, so that the call can be repeated if the API server is away.
+    """
     client, namespace = manager.client, options.namespace
     secrets = SecretStore(client, namespace)
     given = vars(options) | {"cohort_key": await cohort_key(secrets)}

@@ -13,6 +13,7 @@ from hack.kube.certificates import ClusterAuthority
 
 from fedward_operator.kube import client as module
 from fedward_operator.kube.client import ApiError, Client, UnavailableError, load_configuration
+from fedward_operator.kube.election import LeaderElection
 from fedward_operator.kube.kinds import FEDERATED_JOB, JOB, POD, SECRET
 
 MANIFEST = {"metadata": {"namespace": "research", "name": "glioma-1"}, "spec": {"backoffLimit": 3}}
@@ -93,6 +94,27 @@ async def client(server, tmp_path):
 
 async def all_of(source):
     return [each async for each in source]
+
+
+async def test_the_election_does_not_wait_behind_other_requests(server, client):
+    is_full, is_over = asyncio.Event(), asyncio.Event()
+
+    async def hang(_):
+        if not server.responses:
+            is_full.set()
+        await is_over.wait()
+        return web.json_response({})
+
+    server.responses = [hang] * 24
+    others = [asyncio.create_task(client.get(JOB, "research", "glioma-1")) for _ in range(200)]
+    await is_full.wait()
+    server.responses = [refusal(404)]
+    try:
+        await asyncio.wait_for(LeaderElection(client, "fedward", "operator", "me").acquire(), 9)
+    finally:
+        is_over.set()
+        await asyncio.gather(*others)
+    assert [request.method for request, _ in server.requests[24:26]] == ["GET", "POST"]
 
 
 async def test_objects_are_applied_created_replaced_and_deleted(server, client):

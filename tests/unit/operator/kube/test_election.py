@@ -7,12 +7,12 @@ import copy
 import random
 
 import pytest
-from hypothesis import event, given, settings
+from hypothesis import event, example, given, settings
 from hypothesis import strategies as st
 from tests.unit.operator.kube.simulated_time import simulated_time
 
 from fedward_operator.kube.client import ApiError, UnavailableError
-from fedward_operator.kube.election import LEASE_DURATION_S, RENEW_DEADLINE_S, LeaderElection, LeadershipLostError
+from fedward_operator.kube.election import LEASE_DURATION_S, LeaderElection, LeadershipLostError
 from fedward_operator.kube.kinds import LEASE
 
 
@@ -38,6 +38,9 @@ class LeaseClient:
 
     def __init__(self, server, latency=0.0):
         self.server, self.latency, self.trouble = server, latency, None
+
+    def with_own_queue(self):
+        return self
 
     async def get(self, kind, namespace, name):
         assert (kind, namespace, name) == (LEASE, "fedward", "operator")
@@ -65,6 +68,9 @@ class LeaseClient:
         match self.trouble:
             case "hangs":
                 await asyncio.sleep(1e9)
+            case "pauses":
+                while self.trouble:  # noqa: ASYNC110 - in simulated time
+                    await asyncio.sleep(0.5)
             case "unavailable":
                 return UnavailableError("connection refused")
             case "refuses":
@@ -114,7 +120,7 @@ def server():
 @settings(max_examples=30)
 @given(dies_after=st.floats(0, 30), latency=st.floats(0, 0.5))
 @simulated_time
-async def test_a_standby_takes_over_within_15_seconds(dies_after, latency):
+async def test_a_standby_takes_over_within_65_seconds(dies_after, latency):
     server = ApiServer()
     first, _ = candidate(server, "first")
     await first.acquire()
@@ -128,7 +134,7 @@ async def test_a_standby_takes_over_within_15_seconds(dies_after, latency):
     died = asyncio.get_running_loop().time()
     won, _ = await winning
 
-    assert won - died <= 15
+    assert won - died <= 65
     assert server.spec["holderIdentity"] == "second"
     assert server.spec["leaseTransitions"] == 1
 
@@ -156,8 +162,8 @@ async def test_a_leader_that_cannot_renew_stops_before_another_starts(trouble, s
     (lost, error), (won, _) = await asyncio.gather(holding, winning)
 
     assert isinstance(error, LeadershipLostError)
-    assert lost + 1 < won
-    assert won - began <= 20 + latency
+    assert lost + 10 < won
+    assert won - began <= 70 + latency
 
 
 @given(seed=st.integers(0, 10**6), slowest=st.floats(0, 60), outages=st.booleans())
@@ -184,8 +190,8 @@ async def test_there_are_never_two_leaders(seed, slowest, outages):
 
     connections = []
     operating = [asyncio.create_task(operate(me)) for me in "abc"]
-    for _ in range(50):
-        await asyncio.sleep(chance.uniform(0, 20))
+    for _ in range(12):
+        await asyncio.sleep(chance.uniform(0, 100))
         for connection in connections[-3:]:
             connection.trouble = (
                 chance.choice([None, None, "unavailable", "hangs", "loses responses"]) if outages else None
@@ -199,15 +205,16 @@ async def test_there_are_never_two_leaders(seed, slowest, outages):
 
 
 @settings(max_examples=50)
-@given(starts=st.floats(0, 10), lasts=st.floats(0, RENEW_DEADLINE_S - 2 - 2.5))
+@given(starts=st.floats(0, 10), lasts=st.floats(0, 30), trouble=st.sampled_from(["unavailable", "refuses", "pauses"]))
+@example(starts=1.9, lasts=30, trouble="pauses")
 @simulated_time
-async def test_a_leader_survives_a_short_outage(starts, lasts):
+async def test_a_leader_survives_an_outage_of_30_seconds(starts, lasts, trouble):
     server = ApiServer()
-    election, connection = candidate(server, "first")
+    election, connection = candidate(server, "first", latency=1)
     await election.acquire()
     holding = asyncio.create_task(election.hold())
     await asyncio.sleep(starts)
-    connection.trouble = "unavailable"
+    connection.trouble = trouble
     await asyncio.sleep(lasts)
     connection.trouble = None
     await asyncio.sleep(60)
@@ -247,6 +254,36 @@ async def test_a_released_lease_is_acquired_within_2_seconds(server):
     assert won - released <= 2
     assert server.spec["holderIdentity"] == "second"
     assert server.spec["leaseDurationSeconds"] == LEASE_DURATION_S
+
+
+@pytest.mark.parametrize("stops_after", [2.1, 2.3, 2.6, 2.9])
+@simulated_time
+async def test_a_lease_is_released_although_a_cancelled_renewal_still_arrives(server, stops_after):
+    election, connection = candidate(server, "first")
+    await election.acquire()
+    connection.latency = 2
+    holding = asyncio.create_task(election.hold())
+    await asyncio.sleep(stops_after)
+    holding.cancel()
+    connection.latency = 0.4
+
+    await election.release()
+
+    assert server.spec["holderIdentity"] == ""
+
+
+@simulated_time
+async def test_a_leader_outlasts_a_dead_connection_and_answers_that_take_9_seconds(server):
+    election, connection = candidate(server, "first")
+    await election.acquire()
+    holding = asyncio.create_task(election.hold())
+    connection.trouble = "hangs"
+    await asyncio.sleep(3)
+    connection.trouble, connection.latency = None, 9
+    await asyncio.sleep(300)
+
+    assert not holding.done()
+    holding.cancel()
 
 
 @pytest.mark.parametrize("spec", [{}, None, {"holderIdentity": None}, {"holderIdentity": ""}])
