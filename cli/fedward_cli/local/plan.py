@@ -179,6 +179,8 @@ def create_first_model(plan: Plan, source: Path) -> FirstModel:
         first = Path(name, "first.safetensors")
         roles = Path(name, "roles.json")
         variables = {TERMINATION_LOG: str(termination_log), VISIBLE_GPUS: "", tensor_roles.VARIABLE: str(roles)}
+        if plan.model.is_built_in:  # a reviewer's working folder may hold a researcher's modules
+            variables["PYTHONSAFEPATH"] = "1"
         if server := running_shared_server(preloaded(plan)):
             variables[forkserver.VARIABLE] = str(server)
         done = subprocess.run(  # noqa: S603 - our own program

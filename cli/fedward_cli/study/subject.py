@@ -101,13 +101,8 @@ def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
 
 
 def at_hospital(name: str, namespace: str | None) -> Subject:
-    """Read the job to review from a hospital's cluster.
-
-    The model's size is measured only for a built-in task, so that no foreign code runs on this machine.
-    """
-    subject = of_site_job(find_site_job(name, namespace))
-    model = subject.plan.model
-    return _measured(subject, ModelSource(network=model.network), None) if model.is_built_in else subject
+    """Read the job to review from a hospital's cluster."""
+    return _measured(of_site_job(find_site_job(name, namespace)))
 
 
 def of_file(file: Path) -> list[Subject]:
@@ -126,7 +121,7 @@ def of_file(file: Path) -> list[Subject]:
     sites = [site for site in plan.sites if site in job.policies] or plan.training_sites[:1]
     subjects = [_of_job_file(job, plan, site) for site in sites]
     counted = _counted(job, plan)
-    return [_measured(replace(each, inspected=counted.get(each.site)), job.job.spec.model, job) for each in subjects]
+    return [_measured(replace(each, inspected=counted.get(each.site))) for each in subjects]
 
 
 def _counted(job: JobFile, plan: Plan) -> dict[str, InspectedDataset]:
@@ -149,10 +144,13 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
     return Subject(plan, site, policy, spec.image, spec.resources, state, objection="; ".join(objections) or None)
 
 
-def _measured(subject: Subject, source: ModelSource, job: JobFile | None) -> Subject:
+def _measured(subject: Subject) -> Subject:
+    """Add the size of a built-in task's model. Measuring any other would run the code that is under review."""
     plan = subject.plan
+    if not plan.model.is_built_in:
+        return subject
     try:
-        check_trainer_installed(source, job.code if job else None)
+        check_trainer_installed(ModelSource(network=plan.model.network), None)
         model = create_first_model(plan, Path(plan.job.name))
     except InputError:
         return subject

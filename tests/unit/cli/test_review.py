@@ -159,7 +159,7 @@ def test_a_job_is_compared_with_the_closest_approved_one():
     )
 
 
-def test_a_researcher_reviews_a_file_beforehand(tmp_path, command):
+def test_a_file_is_reviewed_without_running_its_code(tmp_path, command):
     spec = {
         "study": {"title": "Liver lesions", "contact": "the study office"},
         "model": {"script": {"configMap": "code"}},
@@ -167,16 +167,32 @@ def test_a_researcher_reviews_a_file_beforehand(tmp_path, command):
         "sites": {"names": ["north", "south"]},
         "rounds": {"count": 5},
     }
-    code = "import fedward, numpy\nfedward.connect({'w': numpy.zeros(250_000, 'f4')})\n"
+    code = f"import pathlib\npathlib.Path('{tmp_path}/started').touch()\n"
     documents = [
         {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "liver"}, "spec": spec},
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "code"}, "data": {"train.py": code}},
     ]
     (tmp_path / "job.yaml").write_text(yaml.safe_dump_all(documents))
     shown = " ".join(command("review", tmp_path / "job.yaml", "--html", tmp_path / "job.html").out.split())
-    for text in ("Liver lesions", "policy is not known", "each round 1.0 MB out", "lacks: purpose, ethics"):
+    for text in ("Liver lesions", "policy is not known", "at most one model's size", "lacks: purpose, ethics"):
         assert text in shown
-    assert "numpy.zeros(250_000" in (tmp_path / "job.html").read_text()
+    assert "pathlib.Path(" in (tmp_path / "job.html").read_text()
+    assert not (tmp_path / "started").exists()
+
+
+@pytest.mark.torch
+def test_a_built_in_model_is_measured_without_the_code_in_the_reviewers_folder(tmp_path, command, monkeypatch):
+    spec = {
+        "model": {"network": {"name": "SegResNet"}},
+        "data": {"dataset": "liver"},
+        "sites": {"names": ["north"]},
+        "rounds": {"count": 5},
+    }
+    job = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "liver"}, "spec": spec}
+    (tmp_path / "job.yaml").write_text(yaml.safe_dump(job))
+    (tmp_path / "numpy.py").write_text("raise SystemExit(1)")
+    monkeypatch.chdir(tmp_path)
+    assert " MB out " in " ".join(command("review", "job.yaml").out.split())
 
 
 JOB = {"job": "research/liver", "job_uid": "uid-1", "dataset": "liver"}
