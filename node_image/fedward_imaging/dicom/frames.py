@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from fedward_imaging.dicom.attributes import Attributes, FunctionalGroups
 from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.dicom.ultrasound import pixel_spacing
+from fedward_imaging.dicom.ultrasound import is_resized, pixel_spacing
 
 SCOUT_TYPES = frozenset({"LOCALIZER", "SCOUT", "TOPOGRAM", "SURVIEW", "REF_SURVIEW"})
 
@@ -100,7 +100,8 @@ def read_frame(groups: FunctionalGroups, index: int) -> Frame:
         index=index,
         position=groups["PlanePositionSequence"].numbers("ImagePositionPatient"),
         orientation=groups["PlaneOrientationSequence"].numbers("ImageOrientationPatient"),
-        spacing=pixel_spacing(file) or _spacing(measures) or _spacing(file),
+        # The header of a resized picture describes its former pixels.
+        spacing=() if is_resized(file) else pixel_spacing(file) or _spacing(measures) or _spacing(file),
         thickness=abs(measures.number("SliceThickness") or 0),
         declared_gap=abs(measures.number("SpacingBetweenSlices") or 0),
         slope=slope,

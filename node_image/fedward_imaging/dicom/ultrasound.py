@@ -23,11 +23,12 @@ class Box(NamedTuple):
 
 def image_box(file: Attributes) -> Box | None:
     """Return the box around all image regions; None if there is none, or if the picture has since been resized."""
+    if is_resized(file):
+        return None
     boxes = []
     for region in _image_regions(file):
         left, top, right, bottom = map(region.integer, _CORNERS)
-        # Scanners differ in whether the last pixel belongs to the region.
-        if not (0 <= left < right <= file.integer("Columns") and 0 <= top < bottom <= file.integer("Rows")):
+        if not (0 <= left < right and 0 <= top < bottom):
             return None
         boxes.append((left, top, min(right + 1, file.integer("Columns")), min(bottom + 1, file.integer("Rows"))))
     if not boxes:
@@ -46,6 +47,16 @@ def pixel_spacing(file: Attributes) -> tuple[float, ...]:
     if not sizes or not all(sizes[0]) or any(math.dist(size, sizes[0]) > 0.01 * sizes[0][0] for size in sizes):
         return ()
     return sizes[0]
+
+
+def is_resized(file: Attributes) -> bool:
+    """Return whether an image region reaches beyond the picture. An enlarged picture cannot be recognised."""
+    # Scanners differ in whether the last pixel belongs to the region.
+    return any(
+        region.integer("RegionLocationMaxX1") > file.integer("Columns")
+        or region.integer("RegionLocationMaxY1") > file.integer("Rows")
+        for region in _image_regions(file)
+    )
 
 
 def _image_regions(file: Attributes) -> list[Attributes]:

@@ -26,8 +26,8 @@ def region(left, top, right, bottom, spatial_format=1):
     )
 
 
-def write_picture(source, values, mask=NODULE, syntax=None):
-    regions = [region(3, 4, 17, 11), region(0, 13, 19, 15, spatial_format=3)]
+def write_picture(source, values, mask=NODULE, syntax=None, corners=(3, 4, 17, 11)):
+    regions = [region(*corners), region(0, 13, 19, 15, spatial_format=3)]
     [image] = write_series(source, NODULE, modality="US", SeriesInstanceUID="1.2", SequenceOfUltrasoundRegions=regions)
     photometric = "RGB" if values.ndim == 3 else "MONOCHROME2"
     image.set_pixel_data(values.swapaxes(0, 1).copy(), photometric, 8, generate_instance_uid=False)
@@ -78,3 +78,9 @@ def test_a_label_is_not_cut_by_the_crop(run, source, out):
     assert "set crop: false" in run(code=1)
     run(rules="channels: {US: {crop: false}}")
     assert np.array_equal(read(out, "labelsTr/*"), [mask])
+
+
+def test_a_picture_that_is_smaller_than_its_regions_does_not_get_their_pixel_size(run, source, out):
+    write_picture(source, COLOURS[..., 0], corners=(6, 8, 34, 22))
+    assert "no pixel size" in run()
+    assert nibabel.load(*out.glob("imagesTr/*")).header.get_zooms()[:2] == (1, 1)
