@@ -22,7 +22,8 @@ class TrainerState:
     Attributes:
         job: The FederatedJob's namespace and name at the hub.
         has_ended: The job has completed, failed or been declined here, so no trainer needs the state.
-        can_start_afresh: No trainer runs, and the state has no local layers, which nothing could restore.
+        is_paused: The job has not ended, and no trainer runs.
+        has_local_layers: The state may hold trained values of `model.local`, which nothing could restore.
     """
 
     site_job: str
@@ -30,7 +31,13 @@ class TrainerState:
     job_uid: str
     dataset: str
     has_ended: bool
-    can_start_afresh: bool = False
+    is_paused: bool = False
+    has_local_layers: bool = False
+
+    @property
+    def can_be_deleted(self) -> bool:
+        """Whether the job needs nothing in the state that its next trainer could not make again."""
+        return self.has_ended or (self.is_paused and not self.has_local_layers)
 
     def delete(self, namespace: str | None) -> None:
         """Delete the claim and the trainers' Jobs, and wait until they are gone."""
@@ -69,14 +76,14 @@ def trainer_states(namespace: str | None) -> Iterator[TrainerState]:
         is_refused = _verdict(found) in (reasons.DECLINED, reasons.TERMS_ENDED)
         has_ended = conditions.find_outcome(recorded) is not None or is_refused
         if name in owners:
-            can_start_afresh = not has_ended and name not in trainers and not _may_have_local_layers(found)
             yield TrainerState(
                 name,
                 f"{job['namespace']}/{job['name']}",
                 job["uid"],
                 found["spec"]["dataset"],
                 has_ended,
-                can_start_afresh,
+                is_paused=not has_ended and name not in trainers,
+                has_local_layers=_may_have_local_layers(found),
             )
 
 

@@ -110,8 +110,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     suspected = [state for state in without_cohort if state.dataset in datasets]
     # The gateway also lists the jobs that could not use the patient's scans: their logs name the cases.
     states = [state for state in all_states if state.job_uid in found["jobs"] or state in suspected]
-    # Without a cohort, a paused trainer would only read the patient again.
-    idle = [state for state in states if state.has_ended or (state.can_start_afresh and state not in suspected)]
+    idle = [state for state in states if state.can_be_deleted]
     if erase:
         user = user_name(kubectl)
         for state in idle:
@@ -122,11 +121,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     answer.add_copies(_by_folder((PurePath("gateway", path), what) for path, what in found["copies"]), are_erased=erase)
     volumes = (f"the trainer's volume and log of {state.job}, whole, with any local layers" for state in idle)
     answer.add_copies(volumes, are_erased=erase)
-    answer.lines += [
-        f"{state.job} is paused. List the patient in {OPT_OUT_FILE} before it goes on, or it reads them again."
-        for state in idle
-        if not state.has_ended
-    ]
+    answer.lines += [_before_resuming(state, has_cohort=state not in suspected) for state in idle if state.is_paused]
     departed = {use.record.job.uid for use in uses if use.has_left}
     answer.obstacles += [
         _still_running(state, has_cohort=state not in suspected, has_left=state.job_uid in departed)
@@ -144,8 +139,23 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     return answer
 
 
+def _before_resuming(state: TrainerState, *, has_cohort: bool) -> str:
+    if has_cohort:
+        return f"{state.job} is paused. List the patient in {OPT_OUT_FILE} before it goes on, or it reads them again."
+    return (
+        f"{state.job} is paused and has no cohort, so it may ignore {OPT_OUT_FILE}. Delete the patient's files from "
+        f"the data set before it goes on, or run `fedward decline {state.job}`."
+    )
+
+
 def _still_running(state: TrainerState, *, has_cohort: bool, has_left: bool) -> str:
     decline = f"run `fedward decline {state.job}`"
+    if state.is_paused:
+        later = f". Or list the patient in {OPT_OUT_FILE}, and its trainer erases their copies when it goes on"
+        return (
+            f"{state.job} is paused, and its volume is kept because it also holds this site's local layers. "
+            f"To delete both now, {decline}{later if has_cohort and not has_left else ''}"
+        )
     if not has_cohort:
         return f"{state.job} has not ended and has no cohort, so it may ignore {OPT_OUT_FILE}; to stop it, {decline}"
     if has_left:

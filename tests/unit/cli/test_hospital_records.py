@@ -127,6 +127,21 @@ def test_an_erasure_deletes_an_ended_or_paused_jobs_volume_and_fails_while_a_tra
     assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (is_deleted, "")
 
 
+@pytest.mark.parametrize(("local", "said"), [((), "Delete the patient's files"), (("head.*",), "fedward decline")])
+def test_a_paused_job_without_a_cohort_keeps_its_volume_only_for_local_layers(pod, command, local, said):
+    job = site_job(plan_for(model=Model(script=Script(files={"train.py": ""}), local=local)))
+    answer(pod, "sitejobs.fedward.io", resource("brain-1", job))
+    claim = {"kind": "PersistentVolumeClaim", "metadata": {"labels": {"fedward.io/site-job": "brain-1"}}}
+    answer(pod, "jobs.batch,persistentvolumeclaims", claim)
+    (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
+
+    shown = command("audit", "patient", "P1", "--erase", "--only=brats", code=1 if local else 0).out
+
+    assert (pod / "deleted").exists() != bool(local)
+    assert "is paused" in shown
+    assert said in shown
+
+
 @pytest.mark.parametrize("has_cohort", [False, True])
 def test_naming_the_data_set_deletes_a_volume_unless_its_cohort_lacks_the_patient(pod, command, has_cohort):
     if has_cohort:
