@@ -71,7 +71,7 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[P
     def wrap(reader: CaseReader, _: Arrays) -> Pictures:
         return lambda: torch.from_numpy(reader.read()["pictures"])
 
-    prepared = PreparedCases(plan, job.state, classification_footprint, prepare, wrap)
+    prepared = PreparedCases(plan, job.state, classification_footprint, prepare, wrap, len(job.folders))
     split = _load(job.folders, plan, partial(prepared.check, threads=threads), is_external=plan.is_external(job.site))
     prepared.warn_of_uncached()
     return split

@@ -63,7 +63,9 @@ def load_cases(
     Raises:
         RefusedError: a data set cannot be used.
     """
-    prepared = PreparedCases(plan, cache_folder, segmentation_footprint, partial(_prepare, plan), partial(_wrap, plan))
+    prepared = PreparedCases(
+        plan, cache_folder, segmentation_footprint, partial(_prepare, plan), partial(_wrap, plan), len(folders)
+    )
 
     def check(folder: Folder) -> list[Checked[_Case]]:
         check_labels(folder, plan.data)

@@ -85,6 +85,7 @@ class PreparedCases(Generic[T]):
         footprint: estimates the memory that a case takes.
         prepare: makes the arrays of a case.
         wrap: makes what is kept of a case, from its reader and its arrays. It must not hold on to the arrays.
+        folders: the number of folders that will be checked. Only a baseline has several.
     """
 
     def __init__(
@@ -94,6 +95,7 @@ class PreparedCases(Generic[T]):
         footprint: Callable[[ScanSize, Plan], Footprint],
         prepare: Callable[[Folder, Scan], Arrays],
         wrap: Callable[[CaseReader, Arrays], T],
+        folders: int = 1,
     ) -> None:
         self._plan = plan
         self._channels = wanted_channels(plan.data)
@@ -101,6 +103,7 @@ class PreparedCases(Generic[T]):
         self._footprint = footprint
         self._prepare = prepare
         self._wrap = wrap
+        self._folders_left = folders
         self._keys: set[str] = set()
         self._uncached: list[Case] = []
 
@@ -110,7 +113,7 @@ class PreparedCases(Generic[T]):
             _log.warning("the cache has no room for %d cases, which slows training; %s", count, self._cache.remedy())
 
     def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
-        """Check and prepare the cases of a folder, and delete cached cases that are no longer in use.
+        """Check and prepare the cases of a folder. The last call deletes the cached cases that no folder uses.
 
         Raises:
             RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is prepared.
@@ -119,7 +122,9 @@ class PreparedCases(Generic[T]):
         chosen = [position for position in range(len(folder.cases)) if is_cached(position, rate)]
         keys = dict(zip(chosen, self._keys_of(folder, [folder.cases[each] for each in chosen]), strict=True))
         self._keys.update(keys.values())
-        self._cache.keep_only(self._keys)
+        self._folders_left -= 1
+        if self._folders_left <= 0:
+            self._cache.keep_only(self._keys)
         needs = preparing_bytes(folder, self._plan, self._footprint)
 
         def check_one(position: int) -> Checked[T]:

@@ -97,6 +97,19 @@ def test_the_cache_does_not_keep_a_case_after_a_misnamed_file_has_arrived(tmp_pa
     assert load_cases([root], plan, 1, tmp_path).skipped == 1
 
 
+def test_pooled_folders_keep_each_others_cached_cases(tmp_path, monkeypatch):
+    monkeypatch.setenv("FEDWARD_CACHE_FOLDER", str(tmp_path / "cache"))
+    plan = a_plan(training={"patch": [16, 16, 16]})
+    roots = [without_t1c(tmp_path / site, ()) for site in ("north", "south")]
+
+    def cached_after_loading(folders):
+        load_cases(folders, plan, 1, tmp_path)
+        return {path: path.stat().st_mtime_ns for path in (tmp_path / "cache").iterdir()}
+
+    assert cached_after_loading(roots) == cached_after_loading(roots)
+    assert len(cached_after_loading(roots[:1])) == len(NAMES)
+
+
 @pytest.mark.parametrize(
     ("channels", "metrics"),
     [
