@@ -221,6 +221,8 @@ class Bundle:
             self.trainer = self.config.get_parsed_content(self._trainer)
             if self._evaluator:
                 self.evaluator = self.config.get_parsed_content(self._evaluator)
+            if job is not None:
+                lists.check_engines(filter(None, (self.trainer, self.evaluator)), job)
         except Exception as error:
             raise self._explained(error, has_data=True) from error
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 from typing import Any
 
 from monai.bundle.config_parser import ConfigParser
+from monai.data.dataset import Dataset
 
+from fedward.declarations import Declarations
 from fedward.given_cases import files_of
 from fedward.job_file import Job
 from fedward.splits import by_part, is_external, place
@@ -37,6 +40,7 @@ class CaseLists:
 
     def __init__(self, config: ConfigParser, trainer: str, evaluator: str) -> None:
         self._config = config
+        self._not_applied: Declarations | None = None
         engines: dict[Part, str] = {"training": trainer, "validation": evaluator}
         keys = {part: _list_key(config, engine) for part, engine in engines.items() if engine}
         are_separate = all(keys.values()) and len(set(keys.values())) == len(keys)
@@ -63,7 +67,8 @@ class CaseLists:
         found = {part: self._config.get_parsed_content(_FOUND + part) for part in self._keys}
         are_lists = bool(found) and all(isinstance(each, list | tuple) for each in found.values())
         if not (are_lists and all(files_of(case, root) for each in found.values() for case in each)):
-            _check_nothing_declared(job)
+            self._not_applied = read_declarations(root, Data.model_validate(job.plan["data"]))
+            _check_no_opt_outs(self._not_applied)
             return
         if is_external(job):
             found = {"validation": found.get("validation", [])}
@@ -80,6 +85,35 @@ class CaseLists:
             raise RefusedError(Reason.DATASET_EMPTY, "the hospital's declarations leave the bundle no training case")
         for part in self._keys:
             self._config.ref_resolver.resolved_content[_USED + part] = used[part]
+
+    def check_engines(self, engines: Iterable[Any], job: Job) -> None:
+        """Look for held-out cases in the engines' data sets, if their lists could not be changed beforehand.
+
+        Raises:
+            RefusedError: DATASET_UNREADABLE if a data set has a case that the hospital holds out.
+        """
+        declarations = self._not_applied
+        if declarations is None or not declarations.restricts_cases():
+            return
+        loaders = [getattr(engine, "data_loader", None) for engine in engines]
+        cases = [case for loader in loaders for case in _cases_in(getattr(loader, "dataset", None))]
+        found = [declarations.find(case) for case in cases]
+        held_out = () if is_external(job) else ("test", "unused")
+        if any(each and (each.is_excluded or each.part in held_out) for each in found):
+            raise RefusedError(
+                Reason.DATASET_UNREADABLE,
+                "the bundle would use cases that the hospital holds out for tests or has set aside",
+                "give its data sets their lists of files as the argument data, so that Fedward can remove these cases",
+            )
+        if not all(found):
+            _log.warning("the bundle does not show its files, so the hospital's split and setAside may not hold")
+
+
+def _cases_in(dataset: Any) -> list[Any]:
+    """Return the entries of a MONAI data set without loading them; a single None if it has no list."""
+    if isinstance(dataset, list | tuple):
+        return list(dataset)
+    return _cases_in(dataset.data) if isinstance(dataset, Dataset) else [None]
 
 
 def _without_repeats(cases: list[Any], proposed: list[Part], parts: list[Part]) -> list[Part]:
@@ -106,12 +140,9 @@ def _referred(config: ConfigParser, key: str) -> tuple[str, Any]:
     return key, value
 
 
-def _check_nothing_declared(job: Job) -> None:
+def _check_no_opt_outs(declarations: Declarations) -> None:
     """Refuse a bundle whose cases are hidden in its own code, if a patient in the folder may have opted out."""
-    root = job.folders[0]
-    declarations = read_declarations(root, Data.model_validate(job.plan["data"]))
+    root = declarations.root
     absent = {each.line for each in declarations.opt_outs.verdicts if each.doubt is Doubt.NOBODY}
     if lines := [line for line in read_opt_outs(root).lines if line not in absent and not line.is_header]:
         raise not_enforceable(lines)
-    if declarations.restricts_cases():
-        _log.warning("the bundle's data sets have no lists of files, so the hospital's split and setAside do not apply")

@@ -26,19 +26,22 @@ def federation_at(root, **fields):
     return federation
 
 
-def bundle_lists(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", held_out=4):
-    """Return the training and the validation cases of a bundle that holds out its last ones."""
+def bundle_lists(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", held_out=4, *, has_lists=True):
+    """Return the training and the validation cases of a bundle that holds out its last ones.
+
+    Without `has_lists`, the configuration does not show the training list, as with `DecathlonDataset`.
+    """
     from fedward_node.trainer.programs.bundle import Bundle
 
     engine = {"device": "cpu", "network": "@network"}
     config = {
-        "imports": ["$import glob"],
+        "imports": ["$import glob", "$import monai"],
         "dataset_dir": ".",
         "cases": f"$[{{'image': each}} for each in {cases}]",
         "network": {"_target_": "torch.nn.Identity"},
         "first": f"$@cases[:-{held_out}]",
         "train": {
-            "dataset": {"_target_": "Dataset", "data": "@first"},
+            "dataset": {"_target_": "Dataset", "data": "@first"} if has_lists else "$monai.data.Dataset(@first)",
             "loader": {"_target_": "DataLoader", "dataset": "@train#dataset"},
         },
         "loader": {"_target_": "DataLoader", "dataset": {"_target_": "Dataset", "data": f"$@cases[-{held_out}:]"}},

@@ -208,6 +208,20 @@ def test_a_bundle_that_hides_its_files_runs_only_without_opt_outs(data):
     assert bundle_lists(data, cases="range(6)") == [[0, 1], [2, 3, 4, 5]]
 
 
+@pytest.mark.torch
+@pytest.mark.parametrize("further", [None, EXPECTED["test"][0], "scan102"], ids=["usable", "test", "set aside"])
+def test_a_bundle_whose_list_cannot_be_changed_stops_if_it_has_a_held_out_case(data, further):
+    (data / "opt-out.txt").unlink()
+    names = [*filter(None, [further]), *EXPECTED["training"], *EXPECTED["validation"]]
+    options = {"cases": [f"{data}/images/{name}.png" for name in names], "held_out": 1, "has_lists": False}
+    if further is None:
+        assert sum(map(len, bundle_lists(data, **options))) == len(names)
+        return
+    with pytest.raises(RefusedError, match="holds out") as refused:
+        bundle_lists(data, **options)
+    assert "scan1" not in refused.value.detail
+
+
 @pytest.mark.parametrize("fault", ["misspelt field", "broken JSON", "two readings"])
 def test_declarations_that_cannot_be_read_stop_a_program_as_they_stop_a_built_in_task(data, fault):
     for name in ("opt-out.txt", "labels.csv"):
