@@ -14,7 +14,15 @@ from typing import Any
 
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TRAINING, VALIDATION, Case, Folder
+from fedward_imaging.datasets.cases import (
+    LISTED_FORMATS,
+    MASKS_FORMAT,
+    PAIRS_FORMAT,
+    TRAINING,
+    VALIDATION,
+    Case,
+    Folder,
+)
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, find_description
 from fedward_imaging.datasets.discovery import automatic_labels
 from fedward_imaging.datasets.discovery.brats import RELEASES
@@ -84,7 +92,7 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
             meaning.pop(key, None)
         if layout != "auto" or description.labels or folder.labels != RELEASES[folder.format]:
             meaning["labels"] = declaration_of(folder)
-    elif folder.format in ("masks", PAIRS_FORMAT):
+    elif folder.format in (MASKS_FORMAT, PAIRS_FORMAT):
         meaning["labels"] = meaning["labels"] if description.background else declaration_of(folder)
         if not description.channels and folder.channels != COLOURS:
             meaning["channel_names"] = dict(enumerate(folder.channels))

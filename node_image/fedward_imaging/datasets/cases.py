@@ -21,6 +21,7 @@ MOST_LABELS = 1 << 16
 
 LISTED_FORMATS = ("decathlon", "nnunet")
 """The layouts whose cases dataset.json defines."""
+MASKS_FORMAT = "masks"
 PAIRS_FORMAT = "pairs"
 """The name of the format for pairs of scans and masks in no standard layout."""
 

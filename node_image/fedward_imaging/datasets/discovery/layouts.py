@@ -11,6 +11,7 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import (
     LISTED_FORMATS,
+    MASKS_FORMAT,
     PAIRS_FORMAT,
     Case,
     Folder,
@@ -112,6 +113,8 @@ def _labelled(root: Path, description: Description, files: list[Path], wanted: s
     folder = _detect_with_pairs(root, description, files, wanted)
     if folder is None or not folder.cases:
         raise _nothing_found(root, files, wanted)
+    if folder.format == MASKS_FORMAT and not description.channels:
+        _refuse_guessed_channels(folder)
     folder = with_legend(folder, description, files)
     class_order = description.class_order if folder.labels == description.labels else ()
     folder = replace(
@@ -133,6 +136,13 @@ def _labelled(root: Path, description: Description, files: list[Path], wanted: s
         folder = replace(folder, cases=tuple(replace(case, skips_slices=True) for case in folder.cases))
         folder = folder.with_source("slices", "those without any label count as not drawn")
     return folder
+
+
+def _refuse_guessed_channels(folder: Folder) -> None:
+    from fedward_imaging.datasets.discovery import rivals  # layouts are imported without image libraries
+
+    if choices := rivals.other_channels(folder):
+        raise UndescribedError(rivals.SEVERAL_IMAGES, lambda: choices)
 
 
 def _with_patients_and_split(folder: Folder, description: Description, files: list[Path]) -> Folder:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Volume, notice_about
+from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Folder, Volume, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.files import distinct_images, names_by_path
@@ -56,7 +56,7 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
         "cases have images that are none of the data set's channels",
         'Name each image after its channel, and list the channels under "channel_names" in a dataset.json.',
     )
-    folder = Folder("masks", tuple(cases), channels, description.labels, notices=notices)
+    folder = Folder(MASKS_FORMAT, tuple(cases), channels, description.labels, notices=notices)
     return folder if description.labels else with_named_labels(folder, description)
 
 
@@ -188,9 +188,18 @@ def _case(name: str, group: _Group, channels: tuple[str, ...]) -> Case:
     case = Case(name, images, None)
     if len(group.segments) + bool(group.masks) > 1:
         return replace(case, fault=(Reason.LABEL_CONVENTION, "a case has several segmentations", "keep one of them"))
+    if _repeats_a_mask(group):
+        remedy = 'keep one of them, or choose one with "scanPath" and "maskPath" in dataset.json'
+        return replace(case, fault=(Reason.LABEL_CONVENTION, "a case has the same mask in two folders", remedy))
     if group.segments:
         return replace(case, label=Volume(group.segments[0]))
     return with_masks(case, group.masks, group.path.name)
+
+
+def _repeats_a_mask(group: _Group) -> bool:
+    """Return whether two of a case's folders, such as masks/ and labels/, have a mask of the same name."""
+    places = {(label_name(_own_name(path, group.path.name)), path.parent) for path in without_previews(group.masks)}
+    return len({name for name, _ in places}) < len(places)
 
 
 def _segments(case: Case) -> list[tuple[str, int]]:

@@ -10,8 +10,11 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
+from fedward_imaging.datasets.discovery.masks import is_modality
 from fedward_imaging.datasets.discovery.suggestions import Link
+from fedward_imaging.datasets.refusals import OfferedDescription
 from fedward_imaging.datasets.splits.patient_folders import are_named_patients, are_parts
 from fedward_imaging.datasets.splits.split_names import folder_split, split_of_text
 from fedward_imaging.datasets.words import Words, folders_of, path_words, pieces_of
@@ -20,6 +23,7 @@ from fedward_imaging.io.reading import read_grid
 from fedward_imaging.samples import evenly
 
 SEVERAL_SCANS = "a mask is named after several scans"
+SEVERAL_IMAGES = "cases have several images beside their masks, so some may be overlays or predictions"
 SEVERAL_MASKS = "scans have several masks, which may be those of several labels, observers or objects"
 MIXED_MASKS = "the masks differ in folders or words that their scans lack, so some may be drafts or show another label"
 
@@ -49,6 +53,21 @@ def other_scans(
         if 2 * len(competing) > len(chosen) and any(map(_has_size_of_mask, evenly(found, _SAMPLE))):
             rivals.append(found)
     return rivals
+
+
+def other_channels(folder: Folder) -> list[OfferedDescription]:
+    """Return the choices among the images beside each case's masks; none if they are all usual modalities."""
+    drawn = [case for case in folder.cases if case.label or case.masks]
+    if not drawn or len(folder.channels) < 2 or all(map(is_modality, folder.channels)):
+        return []
+    sample = tuple(path for case in evenly(drawn, _SAMPLE) for path in case.files)
+    meanings = {f'only the scans "{name}"': (name,) for name in folder.channels}
+    meanings["all scans as channels"] = folder.channels
+    unlabelled = len(folder.cases) - len(drawn)
+    return [
+        OfferedDescription(meaning, {"channel_names": list(channels)}, len(drawn), unlabelled, sample)
+        for meaning, channels in meanings.items()
+    ]
 
 
 def are_named_scans(root: Path, links: Sequence[Link]) -> bool:

@@ -59,6 +59,26 @@ def test_each_set_of_scans_that_fits_the_masks_is_offered(tmp_path, scans, mask)
     assert {frozenset(each.cases[0].image_files) for each in found} == {*map(frozenset, [firsts, *zip(firsts)])}
 
 
+@pytest.mark.parametrize("other", ["ct_overlay", "vorhersage"])
+def test_an_image_beside_a_folder_of_organs_is_a_channel_only_if_it_is_declared(tmp_path, other):
+    lay_out(tmp_path, f"s{{n}}/ct.nii|s{{n}}/{other}.nii", "s{n}/segmentations/liver.nii")
+    assert [each.channels for each in offers(tmp_path).values()] == [("ct",), (other,), ("ct", other)]
+
+
+def test_usual_modalities_beside_a_folder_of_organs_are_its_channels(tmp_path):
+    lay_out(tmp_path, "s{n}/ct.nii|s{n}/pet.nii", "s{n}/segmentations/liver.nii")
+    assert find_cases(tmp_path).channels == ("ct", "pet")
+
+
+def test_an_organ_with_a_mask_in_two_folders_is_not_taken_from_either(tmp_path):
+    lay_out(tmp_path, "s{n}/ct.nii", "s{n}/segmentations/liver.nii|s{n}/labels/spleen.nii")
+    lay_out(tmp_path, "s{n}/ct.nii", "s{n}/masks/Liver.nii", [10])
+    assert [case.name for case in find_cases(tmp_path).cases if case.fault] == ["s10"]
+
+    lay_out(tmp_path, "s{n}/ct.nii", "s{n}/masks/Liver.nii")
+    assert offers(tmp_path)
+
+
 @pytest.mark.parametrize("mask", ["labels/KIND/{n}.png", "masks_KIND/{n}.png", "masks/{n}_KIND.png"])
 def test_masks_of_two_kinds_are_not_mixed(tmp_path, mask):
     lay_out(tmp_path, "images/{n}.png", mask.replace("KIND", "fertig"), NUMBERS[:8])
