@@ -135,6 +135,19 @@ def invalid(detail: str, remedy: str = "") -> RefusedError:
     return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{DESCRIPTION} {detail}", remedy)
 
 
+def check_file_names(root: Path, reason: Reason) -> None:
+    """Refuse a folder whose dataset.json or split.json would go unread, as Split.JSON or dataset.json.txt would."""
+    try:
+        names = sorted(path.name for path in root.iterdir())
+    except OSError:
+        return
+    for wanted in (DESCRIPTION, SPLIT):
+        similar = [name for name in names if name.lower() in (wanted, f"{wanted}.txt", f"{wanted}.json")]
+        if similar and wanted not in similar:
+            remedy = f"rename it to {wanted}, or remove it from the folder"
+            raise RefusedError(reason, f"{similar[0]} is not read, because its name is not {wanted}", remedy)
+
+
 def find_description(root: Path, files: Sequence[Path]) -> Description:
     """Read the topmost dataset.json among a folder's files."""
     paths = sorted((path for path in files if path.name == DESCRIPTION), key=lambda path: len(path.parts))

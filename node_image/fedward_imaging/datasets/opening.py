@@ -19,6 +19,7 @@ from typing import Generic, TypeAlias
 
 from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, T
 from fedward_imaging.datasets.common_grid import with_common_grid
+from fedward_imaging.datasets.description import check_file_names
 from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
@@ -90,10 +91,21 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
     Raises:
         RefusedError: no cases are found, or the data set's description, tables or opt-outs cannot be followed.
     """
+    try:
+        found = _find(root, selection)
+    except RefusedError as refused:
+        # The reason stays, so that a program can still use a folder that only it can read.
+        check_file_names(root, refused.reason)
+        raise
+    check_file_names(root, Reason.MALFORMED)
+    return Dataset(found, selection)
+
+
+def _find(root: Path, selection: Selection) -> Folder:
     layout = selection.data.format
     if selection.task is None and not selection.targets:
-        return Dataset(find_any(root, layout), selection)
-    return Dataset(find_labelled(root, selection.targets, layout, selection.task), selection)
+        return find_any(root, layout)
+    return find_labelled(root, selection.targets, layout, selection.task)
 
 
 def find_labels(root: Path, layout: str) -> Folder:

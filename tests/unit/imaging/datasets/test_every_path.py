@@ -1,6 +1,7 @@
 """What a hospital declares holds on every path into its data set."""
 
 import json
+import shutil
 from types import SimpleNamespace
 
 import pytest
@@ -17,6 +18,7 @@ from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.opening import Exclusion, open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
 
 CASES = [f"P{patient}_{visit}" for patient in range(1, 7) for visit in "ab"]
 OPTED_OUT = {"P1_a", "P1_b"}
@@ -157,6 +159,21 @@ def test_the_inspection_counts_what_the_check_counts_and_reads_no_excluded_case(
 
     assert (found.cases, found.complete, found.problems) == (9, 9, {})
     assert found == check_folders([root], Data(dataset="site")).surveys[root].inspection
+
+
+@pytest.mark.parametrize("name", ["dataset.JSON", "dataset.json.txt", "Split.json", "split.json.json"])
+@pytest.mark.parametrize("path", [declarations, program_split])
+def test_declarations_in_a_misnamed_file_are_not_ignored(root, path, name):
+    (root / "dataset.json").rename(root / name)
+    with pytest.raises(RefusedError, match=name):
+        path(root)
+
+
+def test_the_check_names_a_misnamed_description_instead_of_asking_again(root):
+    (root / "masks").rename(root / "drawn")
+    shutil.copytree(root / "drawn", root / "drafts")
+    (root / "dataset.json").rename(root / "dataset.json.txt")
+    assert "dataset.json.txt is not read" in CliRunner().invoke(app, ["data", "check", str(root)]).output
 
 
 def test_each_excluded_case_has_its_reason(root):
