@@ -12,6 +12,7 @@ import numpy as np
 
 from fedward.job_file import Job
 from fedward.models import Arrays, Model, arrays_of, check_shapes, load_into, named_like, tied_names, unwrapped
+from fedward_protocol.advice import Advice
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.files import FileDigest, refusing_when_full
 from fedward_protocol.plan import Encoding
@@ -23,9 +24,9 @@ UNCHANGED = "unchanged-"
 UNCHANGED_REMEDY = "train whenever task.trains is true, after task.load(), and submit that same model"
 NOT_LOADED = "not-loaded"
 """The name of an empty file in the state folder of a program that has answered a task without its weights."""
-NOT_LOADED_WARNING = (
-    "the program answered a task without task.load(), so it used weights of its own, and those scores were left out; "
-    "call task.load(model) first in every task"
+NOT_LOADED_WARNING = Advice(
+    "the program answered a task without task.load(), so it used weights of its own, and those scores were left out",
+    "call task.load(model) first in every task",
 )
 
 

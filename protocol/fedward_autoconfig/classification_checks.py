@@ -9,6 +9,7 @@ from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.earlier import REASON, EarlierModel, UnfitModelError, inherit_field, outputs
 from fedward_autoconfig.settings import Settings
 from fedward_protocol import classifier
+from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Plan
@@ -75,6 +76,7 @@ def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabiliti
     """Yield a warning for each target of an evaluation-only job whose threshold may differ from the earlier model's."""
     if plan.rounds.count or outputs(plan.data.targets or ()) != outputs(earlier.plan.data.targets or ()):
         return
+    remedy = "give it in data.targets"
     for position, target in enumerate(plan.data.targets or ()):
         theirs = earlier.threshold_of(position)
         subject = f"the threshold of {target.name}"
@@ -82,7 +84,7 @@ def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabiliti
             yield f"{subject} is {target.threshold:.3g}, but model.initial has {theirs:.3g}"
         elif target.threshold is None and theirs is not None:
             obstacle = capabilities.obstacle_to(Capability.THRESHOLD)
-            ending = f", because {obstacle}" if obstacle else "; give it in data.targets"
-            yield f"{subject} is chosen again, although model.initial has {theirs:.3g}{ending}"
+            statement = f"{subject} is chosen again, although model.initial has {theirs:.3g}"
+            yield f"{statement}, because {obstacle}" if obstacle else Advice(statement, remedy)
         elif target.threshold is None and len(target.classes or ()) == 2:
-            yield f"{subject} is chosen again, because none is recorded for model.initial; give it in data.targets"
+            yield Advice(f"{subject} is chosen again, because none is recorded for model.initial", remedy)

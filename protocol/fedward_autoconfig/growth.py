@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import Draft, show_names
 from fedward_autoconfig.regions import Regions, brats_regions, declares_labels, name_regions
+from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
 from fedward_protocol.plan import Plan
@@ -50,11 +51,12 @@ def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
     if not (plan.model.initial and plan.rounds.count and sites):
         return
     if added := [name for name in regions if name not in (plan.training.initial_outputs or regions)]:
-        yield f"this job also learns {show_names(added)}, unlike model.initial; to choose otherwise, set data.regions"
+        statement = f"this job also learns {show_names(added)}, unlike model.initial"
+        yield Advice(statement, "to choose otherwise, set data.regions")
     if left_out := _labels_outside(regions, sites):
-        yield (
-            f"the data have labels that this job does not learn: {show_names(label.name for label in left_out)}. "
-            'To learn one, add it to data.regions; a site that has not drawn it lists it as "undrawn" in dataset.json'
+        yield Advice(
+            f"the data have labels that this job does not learn: {show_names(label.name for label in left_out)}",
+            'to learn one, add it to data.regions; a site that has not drawn it lists it as "undrawn" in dataset.json',
         )
     undrawn = set.intersection(*({label_name(each.name) for each in site.labels if not each.drawn} for site in sites))
     if unseen := [name for name, labels in regions.items() if undrawn.intersection(map(label_name, labels))]:

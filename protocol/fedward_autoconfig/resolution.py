@@ -9,6 +9,7 @@ from itertools import pairwise
 
 from fedward_autoconfig.draft import Draft, show_names
 from fedward_autoconfig.pool import Pool
+from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.label_values import matching_labels
 from fedward_protocol.datasets.statistics import COARSENINGS, LabelStatistics, Statistics
 from fedward_protocol.plan import Network, Plan
@@ -93,10 +94,10 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
         return None
     loss = f"at this resolution even the true masks keep only a Dice of about {show_names(_shown(low))}"
     if LONGEST_SIDE in (training.resized_shape or ()):
-        return f"{loss}; export the pictures at one scale, and set training.resize to false"
+        return Advice(loss, "export the pictures at one scale, and set training.resize to false")
     size = "training.pictureSize" if training.picture_size else "training.patch"
     remedy = f"a larger {size}" if training.resize else "a finer training.spacing"
-    return f"{loss}; set {remedy}, or let the effort full choose it on GPUs"
+    return Advice(loss, f"set {remedy}, or let the effort full choose it on GPUs")
 
 
 def _shown(found: Mapping[str, float]) -> list[str]:

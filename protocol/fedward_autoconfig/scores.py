@@ -6,6 +6,7 @@ import math
 
 from fedward_autoconfig.capabilities import Capabilities, Capability
 from fedward_autoconfig.draft import Draft
+from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Data, DifferentialPrivacy, Plan, ScoreNoise, Training, metric_name
 from fedward_protocol.plan.evaluation import MOST_SCORE_DELTA, SCORE_EPSILONS
 from fedward_protocol.privacy.gaussian import gaussian_epsilon
@@ -41,11 +42,14 @@ def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
     obstacle = capabilities.obstacle_to(Capability.SCORE_NOISE)
     causes = [] if obstacle is None else [str(obstacle)]
     metric = plan.evaluation.metric or task.default_metric
+    remedy = ""
     if not can_have_noise(task, metric, tuple(plan.data.regions or ())):
-        causes.append(f"no noise can be added to {metric}; set evaluation.metric to {task.default_metric}")
+        causes.append(f"no noise can be added to {metric}")
+        remedy = f"set evaluation.metric to {task.default_metric}"
     if not causes:
         return None
-    return f"the scores leave without noise, so the job's ε does not cover them, because {', and '.join(causes)}"
+    statement = f"the scores leave without noise, so the job's ε does not cover them, because {', and '.join(causes)}"
+    return Advice(statement, remedy)
 
 
 def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:

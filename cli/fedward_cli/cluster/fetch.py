@@ -35,6 +35,7 @@ from fedward_operator import conditions, naming, reasons
 from fedward_operator.hub import cautions
 from fedward_operator.hub.backup import job_uid
 from fedward_operator.pods import TMP, mount, restricted_container, restricted_pod, view_pod
+from fedward_protocol.advice import Advice
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server.export import END, HISTORY, MODEL, PLAN
 
@@ -192,11 +193,11 @@ def _warnings(found: Sequence[Object]) -> Iterator[Problem]:
         yield Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=doubts.get("message", ""))
     inspected = conditions.find(found, "DatasetsValid") or {}
     if inspected.get("reason") == reasons.WARNINGS_FOUND:
-        detail = (
-            f"the hospitals' data had these warnings when the job was planned: {inspected.get('message', '')}. "
-            "docs/reference/data-warnings.md explains each, and `fedward data check` at the hospital names the cases"
+        advice = Advice(
+            f"the hospitals' data had these warnings when the job was planned: {inspected.get('message', '')}",
+            "docs/reference/data-warnings.md explains each, and `fedward data check` at the hospital names the cases",
         )
-        yield Problem(reason=reasons.WARNINGS_FOUND, detail=detail)
+        yield Problem.of(reasons.WARNINGS_FOUND, advice)
 
 
 def _write(folder: Folder, job: Object, state: State) -> Path:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from rich.filesize import decimal
 
+from fedward_protocol.advice import Advice
 from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
 from fedward_protocol.encodings.patches import MOST_CHANGED, is_rounded
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
@@ -27,8 +28,6 @@ class FirstModel:
 
     `frozen` names the tensors without gradients, `tied` names the aliases of other tensors, and `left_out` names the
     tensors that were not taken from `model.initial`.
-
-    `left_out` are those that were not taken from `model.initial`.
     """
 
     layout: Layout
@@ -71,9 +70,9 @@ def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filte
         "wholeJob": decimal(total),
     }
     if warning := noise_warning(plan, model, required):
-        section["warning"] = warning
+        section["warning"] = str(warning)  # YAML takes no subclass of str
     elif plan.aggregation.is_secure and (undeclared := model.frozen & shared):
-        section["warning"] = _frozen_warning("secure aggregation sends", undeclared)
+        section["warning"] = str(_frozen_warning("secure aggregation sends", undeclared))
     return section
 
 
@@ -85,7 +84,7 @@ def noise_warning(plan: Plan, model: FirstModel, required: Mapping[str, Sequence
 
 
 def _frozen_warning(effect: str, names: frozenset[str]) -> str:
-    return f"{effect} frozen tensors such as {min(names)}; name the others in model.trainable"
+    return Advice(f"{effect} frozen tensors such as {min(names)}", "name the others in model.trainable")
 
 
 def _chains(plan: Plan, required: Mapping[str, Sequence[Filter]]) -> list[tuple[Filter, ...]]:

@@ -12,6 +12,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED
+from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, key_id
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
@@ -48,7 +49,7 @@ def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
     """Yield how each site's data have changed since the run began."""
     for site in plan.sites:
         for note in _cohort(folder, site).notes():
-            yield Problem(reason=DATA_CHANGED, detail=note, site=site)
+            yield Problem.of(DATA_CHANGED, note, site=site)
 
 
 def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
@@ -77,12 +78,12 @@ def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
         learnt = [each for each in present if each.image in scans or (folders.get(site), each.patient) in names]
         for part in ("validation", "test"):
             if patients := {each.patient for each in learnt if each.part == part}:
-                detail = (
+                advice = Advice(
                     f"the model of model.initial was trained on {len(patients)} of the {cohort.patients(part)} {part} "
-                    f"patients at {site}, judging by their scans or names, so their scores are too good; score it on "
-                    "other patients, or train without model.initial"
+                    f"patients at {site}, judging by their scans or names, so their scores are too good",
+                    "score it on other patients, or train without model.initial",
                 )
-                yield Problem(reason=SCORED_AFTER_TRAINING, detail=detail)
+                yield Problem.of(SCORED_AFTER_TRAINING, advice)
 
 
 def _cohort(run: Folder, site: str) -> Cohort:

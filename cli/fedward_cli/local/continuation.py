@@ -29,6 +29,7 @@ from fedward_cli.records import (
     scores_of,
     write_record,
 )
+from fedward_protocol.advice import Advice
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.plan import Plan
@@ -158,11 +159,12 @@ def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
             )
             yield Problem(reason=CONTINUED, detail=detail, round=done)
         if any(score.split != "validation" for score in scores_of(result)):
-            detail = (
+            advice = Advice(
                 f"the test patients were scored before, after round {done}; if those scores led to more rounds, "
-                "the new ones are optimistic, so report both"
+                "the new ones are optimistic",
+                "report both",
             )
-            yield Problem(reason=CONTINUED, detail=detail, round=done)
+            yield Problem.of(CONTINUED, advice, round=done)
 
 
 def remove(path: Path) -> None:

@@ -320,7 +320,7 @@ class _Run:
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(self._first_model_problems())
         cautions = (*self.cautions, *self.job.cautions(plan))
-        problems += tuple(Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=each) for each in cautions)
+        problems += tuple(Problem.of(reasons.SETTINGS_DOUBTFUL, each) for each in cautions)
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
@@ -343,7 +343,7 @@ class _Run:
         model = FirstModel.read(self.folder.initial, self.folder.tensor_roles)
         required = {site: policy.spec.privacy.required_filters for site, policy in self.job.policies.items()}
         if warning := noise_warning(self.attempt.plan, model, required):
-            yield Problem(reason="FrozenTensorsChanged", detail=warning)
+            yield Problem.of("FrozenTensorsChanged", warning)
         if model.left_out:
             yield Problem(reason="InitialTensorsLeftOut", detail=describe_left_out(model.left_out))
 

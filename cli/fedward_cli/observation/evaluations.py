@@ -8,6 +8,7 @@ from fedward_cli.observation.observe import History, means
 from fedward_cli.records import SPLITS, SiteResult, Split
 from fedward_cli.records.metrics import split_name
 from fedward_cli.records.pooling import SiteEvaluation
+from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates import noisy
@@ -64,9 +65,10 @@ def departures(history: History) -> Iterator[str]:
     """Yield a sentence for the validation and the test scores that sites withhold since a held-out patient left."""
     cause = "because scores with and without a patient who has left would reveal that patient's diagnosis"
     if sites := [site.name for site in history.status.sites if WITHHELD in site.metrics]:
-        yield (
+        yield Advice(
             f"the validation scores of {_listed(sites)} end early, {cause}; the model was chosen among the later "
-            "rounds by the other sites, or is the last one, without a chosen threshold; evaluation.noise avoids this"
+            "rounds by the other sites, or is the last one, without a chosen threshold",
+            "evaluation.noise avoids this",
         )
     if sites := sorted({site for (site, _), test in history.tests.items() if WITHHELD in test.metrics}):
         yield f"the repeated test of {_listed(sites)} stays at the site, {cause}"
@@ -91,7 +93,7 @@ def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Itera
     hidden += [f"the AUC of {name}" for name, sums in summary.classes.items() if noisy.auc_score(sums) is None]
     if hidden:
         remedy = "hold out more patients, validate less often (evaluation.every), or raise evaluation.noise.epsilon"
-        yield f"the noise hides {_listed(hidden)} ({split}), because the patients are too few; {remedy}"
+        yield Advice(f"the noise hides {_listed(hidden)} ({split}), because the patients are too few", remedy)
 
 
 def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:

@@ -95,14 +95,14 @@ def result_of(
         for number, closed in sorted(history.closed.items())
         for site in closed.missing
     )
-    unmeasured = [Problem(reason=NOT_EVALUATED, detail=detail) for detail in departures(history)]
+    unmeasured = [Problem.of(NOT_EVALUATED, text) for text in departures(history)]
     is_reported = plan.evaluation.metric in status.metrics
     if ending.state == "Completed" and plan.evaluation.metric and not (is_reported or noisy):
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
     if ending.state == "Completed" and evaluations:
-        unmeasured += [Problem(reason=NOT_EVALUATED, detail=detail) for detail in gaps(plan, evaluations, regions)]
-        unmeasured += [Problem(reason=NOT_EVALUATED, detail=detail) for detail in missing_subgroups(plan, subgroups)]
+        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions)]
+        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in missing_subgroups(plan, subgroups)]
     return Result(
         state=ending.state,
         name=plan.job.name,
@@ -185,7 +185,7 @@ def _unusual_updates(status: pb.JobStatus) -> list[Problem]:
 
 def _wrong_direction(plan: Plan) -> list[Problem]:
     warning = direction_warning(plan.evaluation, plan.data.regions)
-    return [Problem(reason=WRONG_DIRECTION, detail=warning)] if warning else []
+    return [Problem.of(WRONG_DIRECTION, warning)] if warning else []
 
 
 def _patient_privacy(plan: Plan) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
-from fedward_cli.report.wording import sentence
+from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -34,7 +34,7 @@ def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = Fals
                 "or fine-tune (--effort full)"
             )
         detail = f"no round improved {metric}, so the delivered model is the initial one, without any training"
-        yield Problem(reason=REASON, detail=detail, remedy=sentence(remedy))
+        yield Problem.of(REASON, Advice(detail, remedy))
 
 
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
@@ -49,18 +49,18 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
         if rounds := [number for number in changed if (state / f"{UNCHANGED}{number}").exists()]:
             yield _problem(rounds, UNCHANGED_REMEDY, site)
         if (state / NOT_LOADED).exists():
-            yield Problem(reason=_NOT_LOADED, detail=NOT_LOADED_WARNING, site=site)
+            yield Problem.of(_NOT_LOADED, NOT_LOADED_WARNING, site=site)
         if (state / LEFT_BEHIND).exists():
             modules = listed((state / LEFT_BEHIND).read_text().split())
-            detail = f"the program imported {modules}, which a hospital would not receive; add --root . or --include"
-            yield Problem(reason=_LEFT_BEHIND, detail=detail, site=site)
+            statement = f"the program imported {modules}, which a hospital would not receive"
+            yield Problem.of(_LEFT_BEHIND, Advice(statement, "add --root . or --include"), site=site)
         if (state / SHARED).exists():
             names = listed((state / SHARED).read_text().splitlines())
-            detail = (
-                f"the program ran in your working directory and changed {names} there, which all local sites share; "
-                "add --root . to give each site a copy of the project"
+            advice = Advice(
+                f"the program ran in your working directory and changed {names} there, which all local sites share",
+                "add --root . to give each site a copy of the project",
             )
-            yield Problem(reason=_SHARED, detail=detail, site=site)
+            yield Problem.of(_SHARED, advice, site=site)
 
 
 def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:
@@ -68,4 +68,5 @@ def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:
     if len(rounds) > _SHOWN_ROUNDS:
         shown += f" and {len(rounds) - _SHOWN_ROUNDS} more"
     detail = f"no weight changed in round{'s' if len(rounds) > 1 else ''} {shown}"
-    return Problem(reason=REASON, detail=detail, site=site, round=rounds[0], count=len(rounds), remedy=sentence(remedy))
+    problem = Problem.of(REASON, Advice(detail, remedy), site=site, round=rounds[0])
+    return problem.model_copy(update={"count": len(rounds)})

@@ -19,6 +19,7 @@ from fedward_cli.records.files import (
 from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Metrics, split_name
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, RocCurve, Score, SubgroupScore
+from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan import Ancestor
 from fedward_protocol.plan.evaluation import AUC
@@ -28,7 +29,7 @@ from fedward_protocol.tasks import TASKS, BuiltInTask
 
 
 class Problem(Record):
-    """A refusal or a failure; `reason` is a code of fedward_protocol.reasons."""
+    """A refusal or a failure; `reason` is a code of fedward_protocol.reasons. Releases before 0.6 have no `remedy`."""
 
     reason: str
     detail: str = ""
@@ -36,13 +37,26 @@ class Problem(Record):
     round: Number | None = None
     count: Annotated[int, Field(ge=1)] = 1
     remedy: str = ""
+    statement: str = ""
+    """The detail without its remedy. If this is empty, the detail is shown whole."""
+
+    @classmethod
+    def of(cls, reason: str, text: str, *, site: str | None = None, round: int | None = None) -> Problem:  # noqa: A002
+        """Return a problem with this text as its detail, and with the parts of an `Advice`."""
+        advice = Advice.of(text)
+        return cls(
+            reason=reason,
+            detail=str(text),
+            site=site,
+            round=round,
+            statement=advice.statement,
+            remedy=advice.remedy,
+        )
 
 
 class LabelVerdict(Problem):
-    """The verdict on a site's labels, which need not be a fault. Releases before 0.6 have only `detail`."""
+    """The verdict on a site's labels, which need not be a fault."""
 
-    statement: str = ""
-    """The detail without its remedy."""
     is_compared: bool = False
     """Whether labels without a fault were also compared with those of other sites."""
 

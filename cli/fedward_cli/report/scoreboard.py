@@ -12,6 +12,7 @@ from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE,
 from fedward_cli.report import wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
+from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.label_check.verdicts import NO_FAULT, WARNINGS
@@ -158,7 +159,7 @@ class SplitScores:
             reason = "with noise, only the test scores single labels, and only a few with enough patients"
             return f"no score for {', '.join(missing)}: {reason}" if len(self._result.regions) > 1 else ""
         if not scored:
-            return "no score for single labels: raise evaluation.maxMetrics, unless minCases withholds them"
+            return Advice("no score for single labels", "raise evaluation.maxMetrics, unless minCases withholds them")
         return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
 
     def labels_lacking(self) -> dict[str, list[str]]:
@@ -292,7 +293,9 @@ def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
             message=f"Scores of {labels} are missing here, so the sites' means may cover different labels.",
             remedy="Compare the sites label by label.",
         )
-    yield from (_note("LabelsUnscored", f"There is {split.unscored}.") for split in board if split.unscored)
+    for text in filter(None, (split.unscored for split in board)):
+        advice = Advice.of(text)
+        yield _note("LabelsUnscored", f"There is {advice.statement}.", wording.sentence(advice.remedy))
 
 
 def _note(code: str, message: str, remedy: str = "") -> Finding:

@@ -11,6 +11,7 @@ from fedward_autoconfig.inheritance import EarlierModel, contradictions
 from fedward_autoconfig.scores import exact_scores_warning
 from fedward_autoconfig.targets import names_show_positive
 from fedward_autoconfig.tasks import rules_of
+from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
@@ -38,8 +39,10 @@ def cautions(
     warnings = contradictions(plan, earlier, capabilities) if earlier else []
     if sends_profiles(plan) and capabilities.rules_out(Capability.COARSE_PROFILE):
         warnings.append(
-            "a site of version 0.5 can send a scan profile that shows the hub whose scans it has used; "
-            "upgrade that site, or remove training.predictionChecks"
+            Advice(
+                "a site of version 0.5 can send a scan profile that shows the hub whose scans it has used",
+                "upgrade that site, or remove training.predictionChecks",
+            )
         )
     if "auto" not in given.get("model", {}):
         return warnings
@@ -48,15 +51,20 @@ def cautions(
         warnings += rules_of(task).cautions(plan, known)
     if earlier and not given["data"].get("modalities") and (unused := unused_channels(known, plan.data.modalities)):
         warnings.append(
-            f"the data have channels that model.initial lacks, and that this job does not read: {', '.join(unused)}. "
-            "To train on them, list all channels in data.modalities; the input layer then starts from new values"
+            Advice(
+                "the data have channels that model.initial lacks, and that this job does not read: "
+                f"{', '.join(unused)}",
+                "to train on them, list all channels in data.modalities; the input layer then starts from new values",
+            )
         )
     if exact_scores := exact_scores_warning(plan, capabilities):
         warnings.append(exact_scores)
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
         warnings.append(
-            "nothing records how model.initial prepares its scans, so model.auto derives that from these data; name "
-            "the weights in their run, bundle or job, or set their channels, normalisation, spacing and patch"
+            Advice(
+                "nothing records how model.initial prepares its scans, so model.auto derives that from these data",
+                "name the weights in their run, bundle or job, or set their channels, normalisation, spacing and patch",
+            )
         )
     return [*warnings, *_guessed_positives(given, plan, earlier)]
 
@@ -73,9 +81,10 @@ def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
     }
     differing = [f"{field}: {theirs or 0}" for field, (own, theirs) in settings.items() if own not in (None, theirs)]
     if differing:
-        yield (
+        yield Advice(
             f"the job of model.initial had {', '.join(differing)}, so patients who are held out at "
-            f"{', '.join(shared)} may have trained it, and their scores would be too good; keep its split"
+            f"{', '.join(shared)} may have trained it, and their scores would be too good",
+            "keep its split",
         )
 
 
@@ -87,7 +96,8 @@ def _guessed_positives(given: Mapping[str, Any], plan: Plan, earlier: EarlierMod
         classes = target.classes or ()
         if len(classes) == 2 and class_name(target.name) not in settled and not names_show_positive(*classes):
             negative, positive = classes
-            yield (
+            yield Advice(
                 f"{positive} is the positive class of {target.name} only because it sorts last, and the wrong one "
-                f"swaps sensitivity and specificity; give the order, as in --target {target.name}={negative},{positive}"
+                "swaps sensitivity and specificity",
+                f"give the order, as in --target {target.name}={negative},{positive}",
             )

@@ -14,6 +14,7 @@ from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, Field, TypeAdapter
 
+from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Frozen, JobIdentity
 
 KEY_FILE = "cohort-key"
@@ -154,9 +155,10 @@ class Cohort:
             "cases of the cohort are missing or unusable": self.changes.missing,
             "cases have other scans than at the job's start": self.changes.changed_scans,
             "cases have other labels than at the job's start": self.changes.changed_labels,
-            "lines of the opt-outs do not name exactly one patient; correct them": self.changes.unknown_opt_outs,
         }
         yield from (f"{count} {text}" for text, count in counts.items() if count)
+        if count := self.changes.unknown_opt_outs:
+            yield Advice(f"{count} lines of the opt-outs do not name exactly one patient", "correct them")
 
 
 _COHORT = TypeAdapter(Cohort)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 
+from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.plan import Filter, GaussianNoise, Percentile, Plan, SparseVector
@@ -68,10 +69,11 @@ def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) 
     ratio = noise_to_signal(plan, parameters, patients)
     if ratio <= MOST_NOISE:
         return None
-    return (
+    return Advice(
         f"the model will probably learn little for its ε: with {parameters:,} trained parameters and about "
         f"{sum(patients):,} training patients, the noise is {ratio:,.1f} times the signal, and should be below "
-        f"{MOST_NOISE:g}; train fewer parameters, or use more patients or less noise"
+        f"{MOST_NOISE:g}",
+        "train fewer parameters, or use more patients or less noise",
     )
 
 
@@ -84,7 +86,8 @@ def filter_warning(plan: Plan, filters: Iterable[Filter]) -> str | None:
     }
     if not (harmful and has_exact_head(plan) and plan.rounds.count):
         return None
-    return (
+    return Advice(
         f"the linear head will probably learn little, because filtering with {' and '.join(sorted(harmful))} also "
-        "changes its solver's memory; protect patients with training.differentialPrivacy instead of such a filter"
+        "changes its solver's memory",
+        "protect patients with training.differentialPrivacy instead of such a filter",
     )

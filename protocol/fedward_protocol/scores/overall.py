@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Protocol
 
+from fedward_protocol.advice import Advice
 from fedward_protocol.plan.evaluation import Evaluation
 from fedward_protocol.scores.known_metrics import Direction, direction_of
 
@@ -59,7 +60,8 @@ def direction_warning(evaluation: Evaluation, regions: Collection[str] | None) -
     if known is None or known == evaluation.direction:
         return None
     better = "lower" if known == "minimize" else "higher"
-    return (
+    return Advice(
         f"a {better} {evaluation.metric} is better, but the job's direction is {evaluation.direction}, which selects "
-        f"the worst model; set evaluation.direction to {known}"
+        "the worst model",
+        f"set evaluation.direction to {known}",
     )

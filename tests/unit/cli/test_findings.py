@@ -28,6 +28,8 @@ from fedward_cli.report import write_report
 from fedward_cli.report.comparison import Comparison
 from fedward_cli.report.findings import write_result
 from fedward_cli.terminal.summary import achievements, problems
+from fedward_protocol.plan import Evaluation
+from fedward_protocol.scores.overall import direction_warning
 
 MIRRORED = LabelVerdict(
     reason="MasksMirrored", detail="They are mirrored. Ask.", statement="They are mirrored.", remedy="Ask."
@@ -79,6 +81,16 @@ def test_each_fact_is_shown_once_and_the_gravest_first(tmp_path):
     assert (found["MasksMirrored"].message, found["MasksMirrored"].remedy) == ("They are mirrored.", "Ask.")
     assert (len(found["StrayPixels"].sites), found["StrayPixels"].message) == (3, "Stray; 6 cases affected.")
     assert "2 of 6 rounds" in found["RoundClosed"].message
+
+
+def test_a_remedy_has_its_own_field_and_stays_in_the_released_detail(tmp_path):
+    warning = direction_warning(Evaluation(metric="loss", direction="maximize"), None)
+
+    found = shown(tmp_path, runs.result(problems=(Problem.of("WrongDirection", warning),)))["WrongDirection"]
+
+    assert found.remedy == "Set evaluation.direction to minimize."
+    assert "minimize" not in found.message
+    assert read_result(tmp_path).problems[0].detail.endswith("; set evaluation.direction to minimize")
 
 
 def test_a_sound_run_of_13_sites_has_no_finding_and_a_short_summary(tmp_path):

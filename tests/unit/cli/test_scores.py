@@ -324,7 +324,8 @@ def test_the_score_that_selected_the_model_is_named_where_the_table_differs(tmp_
 def test_a_direction_that_contradicts_the_metric_has_a_warning(tmp_path, direction, warns):
     ended(tmp_path, {"north": per_case(hd95=[1, 2, 3])}, evaluation={"metric": "hd95", "direction": direction})
     for text in texts(tmp_path):
-        assert ("selects the worst model; set evaluation.direction to minimize" in text) == warns
+        assert ("selects the worst model." in text) == warns
+        assert ("Set evaluation.direction to minimize." in text) == warns
 
 
 @pytest.mark.parametrize("regions", [None, ("wt", "tc", "et"), ("wt", "tc"), ("wt", "tc", "et", "cavity")])

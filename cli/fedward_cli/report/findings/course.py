@@ -54,8 +54,8 @@ def _of_problem(problem: Problem, result: Result) -> Finding:
         code=problem.reason,
         severity="note" if is_usual else "warning",
         sites=(problem.site,) if problem.site else (),
-        message=sentence(problem.detail or explain(problem.reason, "")),
-        remedy=problem.remedy or _REMEDIES.get(problem.reason, ""),
+        message=sentence(problem.statement or problem.detail or explain(problem.reason, "")),
+        remedy=sentence(problem.remedy) or _REMEDIES.get(problem.reason, ""),
     )
 
 
