@@ -72,6 +72,7 @@ def of_job(job: Object) -> Progress:
         label=label,
         value=(status.get("metrics") or {}).get(metric),
         evaluated_round=status.get("evaluatedRound"),
+        trains_alone=bool((spec.get("evaluation") or {}).get("trainAlone")),
         sites=tuple(
             SiteProgress(
                 site["name"],

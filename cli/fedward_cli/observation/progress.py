@@ -53,6 +53,7 @@ class Progress:
         started: When this attempt started, in ISO 8601.
         label: The display name of `value`, if it is not `metric`. A mean of AUCs ends in `_mean_of_sites`.
         evaluated_round: The round of the model on which `value` was measured; 0 for the initial model, None if unknown.
+        trains_alone: Whether each site repeats the rounds alone, while the job is in the state Evaluating.
     """
 
     name: str
@@ -69,6 +70,12 @@ class Progress:
     started: str | None = None
     label: str = field(default="", compare=False)
     evaluated_round: int | None = None
+    trains_alone: bool = False
+
+    @property
+    def is_comparing(self) -> bool:
+        """Whether the rounds are over, and the sites test the model and train alone."""
+        return self.trains_alone and self.state == "Evaluating"
 
 
 def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
@@ -88,6 +95,7 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
         label=label,
         value=dict(status.metrics).get(metric),
         evaluated_round=_evaluated_round(status),
+        trains_alone=bool(plan.evaluation.train_alone),
         sites=tuple(
             SiteProgress(
                 site.name,

@@ -33,7 +33,8 @@ class RemainingTime:
             self._first = self._first or (now, position)
             since, start = self._first
             if now - since >= _SHORTEST_S:
-                self._seconds = (progress.rounds - position) * (now - since) / (position - start)
+                rounds = 2 * progress.rounds if progress.trains_alone else progress.rounds
+                self._seconds = (rounds - position) * (now - since) / (position - start)
         return self._seconds
 
 

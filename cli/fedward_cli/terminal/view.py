@@ -113,7 +113,7 @@ class Lines(View):
 
 
 class FewLines(Lines):
-    """A quieter `Lines` for a run that ends with a summary. Its only milestone is the start of training."""
+    """A quieter `Lines` for a run that ends with a summary. Its milestones are the starts of trainings."""
 
     def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__(write, clock)
@@ -124,7 +124,7 @@ class FewLines(Lines):
         super().say(text)
 
     def _milestone_of(self, progress: Progress, seconds_left: float | None) -> tuple[object, ...]:  # noqa: ARG002
-        return ("started",) if progress.round else ()
+        return ("started", progress.is_comparing) if progress.round else ()
 
 
 def _part_of_rounds(progress: Progress) -> int:
@@ -215,6 +215,7 @@ def _summary(progress: Progress, seconds_left: float | None) -> str:
         f"{there} of {len(progress.sites)} sites" if progress.sites and not progress.outcome else "",
         f"{progress.label or progress.metric} {score}" if score else "",
         in_words(seconds_left) if seconds_left is not None else "",
+        "each site now trains alone for comparison" if progress.is_comparing else "",
         # A healthy state's message repeats the round.
         progress.message if progress.state not in ("Training", "Aggregating", "Evaluating") else "",
     )

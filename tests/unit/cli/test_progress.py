@@ -181,6 +181,18 @@ def test_a_run_with_a_summary_writes_a_line_when_it_starts_to_train_and_then_one
     assert [int(re.search(r"round (\d)/9", line)[1]) for line in lines] == [1, 4, 7]
 
 
+def test_training_alone_is_announced_and_counts_towards_the_remaining_time():
+    lines, now = [], [0]
+    view = FewLines(lines.append, lambda: now[0])
+    for number in (1, 2, 3):
+        now[0] += 60
+        view.show(Progress("job", "Training", "", number, 3, "dice", None, (), trains_alone=True))
+    view.show(Progress("job", "Evaluating", "", 3, 3, "dice", None, (), trains_alone=True))
+
+    assert "about 4 min left" in lines[-2]
+    assert "alone" in lines[-1]
+
+
 def test_a_terminal_keeps_the_scores_of_earlier_rounds():
     screen = io.StringIO()
     view = LiveTable(Console(file=screen, width=100, color_system=None))
