@@ -1,4 +1,6 @@
 # The job of `make demo`: four hospitals train one model on synthetic MRI of brain tumours.
+# The scans and the numbers of patients were chosen to show a gain over training alone, so that gain
+# is no evidence. docs/reference/benchmarks.md has the results on real scans.
 #
 #   fedward phantom --realistic data/synthetic-mri
 #   fedward run examples/demo.yaml --site north=data/synthetic-mri/north --site south=data/synthetic-mri/south \
