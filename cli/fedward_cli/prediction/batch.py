@@ -110,7 +110,7 @@ def predict_all(
     algorithm = identify(model.weights)
     output.begin()
 
-    page = OutlinesPage(channels)
+    page = OutlinesPage(channels, labels.data.region_names)
     failed = 0
     for case in with_progress(cases, console, predictor.device.type):
         if cause := _predict(predictor, algorithm, case, output, page):

@@ -39,10 +39,12 @@ class OutlinesPage:
 
     Args:
         channels: the names of the model's channels, in its order.
+        regions: the names of the model's regions, in its order. They get the colours that they have in the report.
     """
 
-    def __init__(self, channels: Sequence[str]) -> None:
+    def __init__(self, channels: Sequence[str], regions: Sequence[str]) -> None:
         self._channels = channels
+        self._colours = {region: outlines.colour(number) for number, region in enumerate(regions)}
         self._cards: list[_Card] = []
         self._failures: list[tuple[str, str]] = []
         self._written = 0
@@ -97,12 +99,12 @@ class OutlinesPage:
 
         lines = {}
         titles = spelt_out([size.label.region for size in prediction.sizes])
-        for number, (title, size) in enumerate(zip(titles, prediction.sizes, strict=True)):
+        for title, size in zip(titles, prediction.sizes, strict=True):
             if not size.voxels:
                 continue
             mask = np.moveaxis(prediction.masks[size.label.region](), axis, 0)[level].copy()
             if mask.any():
-                lines[f"{title} {_show_size(size)}"] = outlines.Outline(mask, outlines.colour(number), width=4)
+                lines[f"{title} {_show_size(size)}"] = outlines.Outline(mask, self._colours[size.label.region], width=4)
 
         planes = np.moveaxis(scan.image, axis + 1, 0)[level]
         is_labelled = np.moveaxis(prediction.labels, axis, 0)[level] > 0

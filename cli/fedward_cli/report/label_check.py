@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from fedward_cli.report.findings.labels import firmly_contradicted
 from fedward_cli.report.rendering import write_private_page
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.findings import read_findings
@@ -29,6 +30,7 @@ def write_page(source: Path, plan: Plan, site: str, folder: Path, *, is_syntheti
         findings=findings,
         cause=describe_cause(findings.evidence),
         is_weak=findings.evidence.agreement is not None and not has_learnt(findings.evidence),
+        is_firm=bool(firmly_contradicted(findings)),
         is_synthetic=is_synthetic,
         pictures_of=lambda case: [(f"data:image/jpeg;base64,{each.jpeg}", each.caption) for each in case.pictures],
     )

@@ -2,6 +2,7 @@
 
 import re
 import stat
+from functools import partial
 
 import numpy as np
 import pytest
@@ -22,7 +23,7 @@ from fedward_cli.report.comparison import Comparison
 from fedward_cli.study.pages import as_html
 from fedward_cli.study.review import review
 from fedward_imaging.datasets.voxels.scans import Images
-from fedward_imaging.outlines import as_jpeg
+from fedward_imaging.outlines import as_jpeg, colour
 from fedward_node.gateway.audit import AuditLog
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.label_check.findings import Finding, Findings, Picture
@@ -53,12 +54,12 @@ def comparison(folder):
     return Comparison([runs.write(folder / name, runs.result()) for name in ("short", LONG)]).write(folder)
 
 
-def labels(folder):
+def labels(folder, highest_doubt=0.9):
     plan = plan_for()
     pictures = (Picture(jpeg=as_jpeg(Image.new("L", (512, 300))), caption="CT"),) * 3
     cases = [
         Finding(case=name, patient=LONG, split="training", doubt=doubt, note=note, pictures=pictures)
-        for name, doubt, note in ((LONG, 0.9, "The mask is mirrored."), ("ordinary", 0.1, ""))
+        for name, doubt, note in ((LONG, highest_doubt, "The mask is mirrored."), ("ordinary", 0.1, ""))
     ]
     findings = Findings(plan_digest=plan.digest().hex(), round=3, evidence=Evidence(), cases=cases)
     (folder / "findings.json").write_text(findings.model_dump_json())
@@ -86,17 +87,23 @@ def audit(folder):
     return folder / "out/summary.html"
 
 
-def outlines(folder, scans=10):
-    """The confidence rises with a scan's number, but the last one has a note."""
+def outlines(folder, scans=10, drawn=None):
+    """The confidence rises with a scan's number, but the last one has a note. `drawn` collects those that are drawn."""
     from fedward_imaging.segmentation.prediction.predictor import Prediction, RegionSize
 
     scan = Images(np.random.default_rng(0).random((1, 64, 64, 1), np.float32), np.eye(4), None)
     mask = np.pad(np.ones((20, 20, 1), bool), ((22, 22), (22, 22), (0, 0)))
-    page = OutlinesPage(["image"])
+    drawn = set() if drawn is None else drawn
+
+    def mask_of(number):
+        drawn.add(number)
+        return mask
+
+    page = OutlinesPage(["image"], ["cyst", "lesion"])
     for number in range(scans):
         size = RegionSize(LabelValue(region="lesion", value=1), 400, None, 400, number / scans)
         notes = [LONG] if number == scans - 1 else []
-        page.add(f"scan{number}", Prediction(mask, None, [size], notes, {"lesion": lambda: mask}, scan))
+        page.add(f"scan{number}", Prediction(mask, None, [size], notes, {"lesion": partial(mask_of, number)}, scan))
     page.add_failure(LONG, "it is cut off")
     page.write(folder / "outlines.html", {"files": LONG}, [LONG], [LONG], is_synthetic=False)
     return folder / "outlines.html"
@@ -131,9 +138,24 @@ def test_unremarkable_labels_are_folded_away(tab, tmp_path):
     assert ("mirrored" in shown, "ordinary" in shown, "ordinary" in page.read_text("utf-8")) == (True, False, True)
 
 
+@pytest.mark.parametrize(("doubt", "is_warning"), [(0.3, False), (0.9, True)])
+def test_the_page_of_labels_warns_only_of_a_firm_contradiction(tmp_path, doubt, is_warning):
+    page = labels(tmp_path, doubt).read_text("utf-8")
+    assert "mirrored" in page
+    assert ('class="verdict warning"' in page) == is_warning
+
+
+@pytest.mark.torch
+def test_a_predicted_region_has_the_colour_of_its_position_in_the_model(tmp_path):
+    shown = re.findall(r"rgb\((\d+), ?(\d+), ?(\d+)\)", outlines(tmp_path, scans=1).read_text("utf-8"))
+    assert [tuple(map(int, each)) for each in shown] == [colour(1)]
+
+
 @pytest.mark.torch
 def test_of_1000_predictions_the_page_has_the_most_doubtful_and_stays_small_and_private(tmp_path):
-    page = outlines(tmp_path, scans=1000)
+    drawn = set()
+    page = outlines(tmp_path, scans=1000, drawn=drawn)
+    assert drawn == {*range(48), 999}
     assert list(map(int, re.findall(r"<h3>scan(\d+)", page.read_text("utf-8")))) == [999, *range(47)]
     assert page.stat().st_size < 8e6
     assert stat.S_IMODE(page.stat().st_mode) == 0o600

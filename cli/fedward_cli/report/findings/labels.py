@@ -10,7 +10,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import Finding, Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_protocol.kept_models import LABELS_PAGE
-from fedward_protocol.label_check.findings import findings_path, read_findings
+from fedward_protocol.label_check.findings import Findings, findings_path, read_findings
 from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS
 
 _FIRM_DOUBT_OF_MASK = 0.75
@@ -42,8 +42,11 @@ def label_findings(result: Result) -> Iterator[Finding]:
 def contradicted_cases(folder: Folder, site: str) -> list[str]:
     """Return the cases at a local site whose labels the model contradicts firmly, the most doubtful first."""
     checked = read_findings(findings_path(folder.trainer(site)), folder.read_plan())
-    if checked is None:
-        return []
+    return firmly_contradicted(checked) if checked else []
+
+
+def firmly_contradicted(checked: Findings) -> list[str]:
+    """Return the cases of a check whose labels the model contradicts firmly, the most doubtful first."""
     least = _FIRM_DOUBT_OF_CLASS if checked.evidence.is_of_classes else _FIRM_DOUBT_OF_MASK
     return [each.case for each in checked.cases if each.doubt >= least]
 
