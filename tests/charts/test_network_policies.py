@@ -141,6 +141,19 @@ def test_at_the_hub_aggregators_have_no_egress_and_only_the_proxy_accepts_all_pe
     }
 
 
+@pytest.mark.parametrize(("openshift", "more"), [(False, ""), (True, " openshift-dns:5353")])
+def test_by_default_a_tracker_reaches_dns_over_tcp_only_in_the_cluster(
+    openshift: bool, more: str, tmp_path: Path
+) -> None:
+    manifests = render("hub", values={"tracking": {"enabled": True}, "openshift": openshift})
+    operator = next(pod for name, pod in pod_templates(manifests) if "operator" in name)["spec"]["containers"][0]
+    (egress,) = (json.loads(each.partition("=")[2]) for each in operator["args"] if "--tracking-egress=" in each)
+    tracker, policy = jobs.tracker("brain", replace(jobs.HUB, tracker_image="t", tracking_egress=egress))
+
+    assert allowed({"tracker": pod("research", jobs.labels(tracker))}, [policy], tmp_path)["tracker"] == f"dns:53{more}"
+    assert {"ports": [{"port": 53, "protocol": "UDP"}]} in egress
+
+
 def test_without_the_charts_policies_trainers_still_reach_only_the_gateway(tmp_path: Path) -> None:
     assert of_kind(render("site", values={"networkPolicy": {"enabled": False}}), "NetworkPolicy") == {}
     trainer = {

@@ -27,6 +27,22 @@
     - {protocol: TCP, port: 8443}
 {{- end }}
 
+{{/* A job chooses the address that its tracker connects to, so TCP on a DNS port must not be open to any address. */}}
+{{- define "fedward.trackerToDNS" -}}
+{{- $rules := list }}
+{{- range include "fedward.toDNS" . | fromYamlArray }}
+  {{- if .to }}
+    {{- $rules = append $rules . }}
+  {{- else }}
+    {{- $udp := list }}
+    {{- range .ports }}{{ if eq .protocol "UDP" }}{{ $udp = append $udp . }}{{ end }}{{ end }}
+    {{- $system := dict "namespaceSelector" (dict "matchLabels" (dict "kubernetes.io/metadata.name" "kube-system")) }}
+    {{- $rules = concat $rules (list (dict "ports" $udp) (dict "to" (list $system) "ports" .ports)) }}
+  {{- end }}
+{{- end }}
+{{- toYaml $rules }}
+{{- end }}
+
 {{- define "fedward.toTrackingServers" -}}
 - to: {{- toYaml .Values.tracking.servers | nindent 4 }}
   ports:

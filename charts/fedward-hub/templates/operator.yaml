@@ -41,7 +41,7 @@ spec:
             - {{ printf "--scrapers=%s" (toJson .Values.networkPolicy.scrapers) | quote }}
             {{- if .Values.tracking.enabled }}
             - --tracker-image={{ include "fedward.image" (dict "root" . "image" "tracker") }}
-            - {{ printf "--tracking-egress=%s" (concat (include "fedward.toDNS" . | fromYamlArray) (include "fedward.toTrackingServers" . | fromYamlArray) | toJson) | quote }}
+            - {{ printf "--tracking-egress=%s" (concat (include "fedward.trackerToDNS" . | fromYamlArray) (include "fedward.toTrackingServers" . | fromYamlArray) | toJson) | quote }}
             {{- end }}
             - --metrics=0.0.0.0:9090
           env:

@@ -56,6 +56,9 @@ def import_dicom(
     ] = None,
     token_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its bearer token.")] = None,
     ca_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its CA certificate.")] = None,
+    allow_http_password: Annotated[
+        bool, typer.Option("--allow-http-password", help="For a PACS: send the password of ~/.netrc unencrypted.")
+    ] = False,
     retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: retries of each request.")] = 5,
     labels: Annotated[
         Path | None, typer.Option(metavar="FILE", help="A table of classes by patient ID or accession number.")
@@ -80,7 +83,7 @@ def import_dicom(
     warm_up(__name__)  # each worker imports the CLI again
     from fedward_cli.data.importing import Origin, run_import
 
-    origin = Origin(source, studies, token_file, ca_file, retries)
+    origin = Origin(source, studies, token_file, ca_file, retries, allow_http_password)
     with _progress() as progress:
         folder = None if dry_run else out
         text, is_complete = run_import(

@@ -34,6 +34,7 @@ class Origin:
     token_file: Path | None
     ca_file: Path | None
     retries: int
+    allows_http_password: bool = False
 
     @property
     def path(self) -> Path | None:
@@ -116,7 +117,7 @@ def _sources(origin: Origin, state: Path, report: ImportReport, progress: Progre
     from fedward_imaging.importing.dicomweb import Pacs  # slow to load
 
     token = partial(read_token, origin.token_file) if origin.token_file else None
-    pacs = Pacs(origin.source, token, origin.ca_file, origin.retries)
+    pacs = Pacs(origin.source, token, origin.ca_file, origin.retries, allows_http_password=origin.allows_http_password)
     if pacs.exposes_password:
         typer.echo("warning: the password from .netrc and the scans travel unencrypted; use an https address", err=True)
     return pacs.download(read_studies(origin.studies), state.absolute() / DOWNLOADS, report, progress)

@@ -24,7 +24,7 @@ from fedward_cli.records import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.cautions import cautions, other_split
-from fedward_operator.hub.defaults import with_defaults_of
+from fedward_operator.hub.defaults import assumed_direction, with_defaults_of
 from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.planning import (
     UnresolvableError,
@@ -142,16 +142,17 @@ class JobFile:
     def cautions(self, plan: Plan | None = None) -> list[str]:
         """Return the warnings about the settings of a plan, by default the job's own.
 
-        There are none if only a hub can resolve the plan.
+        Most are missing if only a hub can resolve the plan.
         """
+        of_spec = [warning] if (warning := assumed_direction(self.job.spec)) else []
         if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
-            return []
+            return of_spec
         given = self.configuration.given if self.configuration else given_fields(self.job.spec)
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()
         capabilities = capabilities_of(self.job.spec)
         of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
-        return [*cautions(given, plan, self.earlier, sites, capabilities), *of_split]
+        return [*of_spec, *cautions(given, plan, self.earlier, sites, capabilities), *of_split]
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.

@@ -69,10 +69,8 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         yield Leaving(_SHARED[account.share], "daily, also without a job", protection)
     held_out = "" if allowance.noise else ", validation"
     counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
-    # The gateway has no number of patients for the cases that a job leaves out.
-    of_cases = groups if account.is_foreign else _groups(allowance.min_cases, "cases")
     yield Leaving(
-        f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", of_cases, counts
+        f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", groups, counts
     )
     yield Leaving(
         "Whether the data set declares patients, and undrawn slices",

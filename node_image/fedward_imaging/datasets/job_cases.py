@@ -14,6 +14,7 @@ from typing import Any, Generic
 from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, T
 from fedward_imaging.datasets.opening import CheckedDataset
 from fedward_imaging.datasets.splits.members import checked_candidate
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -44,6 +45,7 @@ class Split(Generic[T]):
         listed: the cases of all three splits.
         unclassified: by split, the cases that are counted, but have none of the job's classes and are in no other list.
         set_aside: the number of cases that a person has set aside.
+        skipped_patients, set_aside_patients: the numbers of patients behind these two counts.
     """
 
     training: list[T]
@@ -56,6 +58,22 @@ class Split(Generic[T]):
     listed: Sequence[Listed[T]] = field(default=(), compare=False)
     unclassified: dict[str, list[T]] = field(default_factory=dict, compare=False)
     set_aside: int = 0
+    skipped_patients: int = field(default=0, compare=False)
+    set_aside_patients: int = field(default=0, compare=False)
+
+
+def reported_counts(splits: Sequence[Split[Any]], min_cases: int) -> tuple[int, int]:
+    """Return the numbers of skipped and of set-aside cases; 0 for one that describes too few patients.
+
+    The gateway cannot apply this rule, because it gets no number of patients for the cases that a job leaves out.
+    """
+
+    def reported(counts: Sequence[tuple[int, int]]) -> int:
+        is_small = is_small_group(sum(patients for _, patients in counts), min_cases)
+        return 0 if is_small else sum(cases for cases, _ in counts)
+
+    skipped = reported([(each.skipped, each.skipped_patients) for each in splits])
+    return skipped, reported([(each.set_aside, each.set_aside_patients) for each in splits])
 
 
 def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
@@ -96,6 +114,8 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
         listed=listed,
         unclassified={split: [each.kept for each in _in_split(unclassified, split)] for split in SPLITS},
         set_aside=len(checked.dataset.set_aside),
+        skipped_patients=len({each.patient for each in checked.unusable}),
+        set_aside_patients=len({each.patient for each in checked.cases if each.case.name in checked.dataset.set_aside}),
     )
 
 

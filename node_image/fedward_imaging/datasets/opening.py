@@ -262,6 +262,11 @@ class CheckedDataset(Generic[T]):
         return [each.checked for each in self.cases if each.checked.problem is not _NOT_READ]
 
     @property
+    def unusable(self) -> list[PlacedCase[T]]:
+        """The cases that were not excluded, but cannot be used."""
+        return [each for each in self.cases if each.checked.problem not in (None, _NOT_READ)]
+
+    @property
     def used(self) -> list[PlacedCase[T]]:
         """The cases that are in a split."""
         return [each for each in self.cases if each.split]

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from fedward.cases import UNKNOWN, Case, Scan
 from fedward.job_file import Job
-from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job
+from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job, reported_counts
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.regions import check_labels, region_codes, undrawn_regions
 from fedward_imaging.datasets.selection import Selection
@@ -54,8 +54,8 @@ def load_cases(job: Job) -> SiteCases:
     for each in listed:
         positions = {target: classes[target].index(name) for target, name in each.case.classes.items()}
         by_split[each.split].append(Case(each.case.name, each.patient, positions, partial(read, each)))
-    skipped = sum(each.skipped for each in splits)
-    return SiteCases(by_split, skipped, sum(each.set_aside for each in splits), traits_of(listed, plan.data))
+    skipped, set_aside = reported_counts(splits, job.min_cases)
+    return SiteCases(by_split, skipped, set_aside, traits_of(listed, plan.data))
 
 
 def _split(root: Path, selection: Selection) -> Split[bool]:

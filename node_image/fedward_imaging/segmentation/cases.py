@@ -87,6 +87,8 @@ def load_cases(
         names={side: [name for split in splits for name in split.names.get(side, ())] for side in (VALIDATION, TEST)},
         listed=[cast("Listed[Item]", each) for split in splits for each in split.listed],
         set_aside=sum(split.set_aside for split in splits),
+        skipped_patients=sum(split.skipped_patients for split in splits),
+        set_aside_patients=sum(split.set_aside_patients for split in splits),
     )
 
 

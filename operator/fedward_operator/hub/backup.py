@@ -16,13 +16,15 @@ from pydantic import ConfigDict, Field, ValidationError
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import Resource
 from fedward_operator.api.job import MUTABLE, FederatedJobStatus
-from fedward_operator.hub import cautions
+from fedward_operator.hub import cautions, unusual_updates
+from fedward_protocol.label_check.verdicts import SUSPECT
 
 Object = Mapping[str, Any]
 
 _ALWAYS = ("planDigest", "attempt", "startTime", "rounds")
 _AT_THE_END = ("completionTime", "round", "model")
-_LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked", cautions.CONDITION)
+_LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked")
+"""The conditions that are kept while they are true."""
 
 
 class Record(Resource):
@@ -61,11 +63,12 @@ def record_of(job: Object, uid: str) -> str | None:
     current = status.get("conditions") or ()
     has_ended = conditions.find_outcome(current) is not None
     kept = {name: status[name] for name in (*_ALWAYS, *(_AT_THE_END if has_ended else ())) if name in status}
-    kept["conditions"] = [each for each in current if each["type"] in _LASTING and each["status"] == "True"]
-    kept["sites"] = [
-        {"name": site["name"], "state": site["state"] if has_ended else reasons.PENDING}
-        for site in status.get("sites") or ()
+    # Until the end, the aggregator's journal has the warnings about updates and labels.
+    warnings = (cautions.CONDITION, unusual_updates.CONDITION) if has_ended else (cautions.CONDITION,)
+    kept["conditions"] = [
+        each for each in current if each["type"] in warnings or (each["type"] in _LASTING and each["status"] == "True")
     ]
+    kept["sites"] = [_site(site, has_ended=has_ended) for site in status.get("sites") or ()]
     if has_ended and "score" in status:
         kept["metrics"] = {name: value for name, value in status["metrics"].items() if value == status["score"]}
     if not has_ended and "model" in status:
@@ -74,6 +77,13 @@ def record_of(job: Object, uid: str) -> str | None:
         model = before.status.model if before else None
         kept["model"] = model.model_dump(mode="json") if model else status["model"]
     return json.dumps({"uid": uid, "digest": _digest(job), "status": kept}, sort_keys=True, separators=(",", ":"))
+
+
+def _site(site: Object, *, has_ended: bool) -> dict[str, Any]:
+    if not has_ended:
+        return {"name": site["name"], "state": reasons.PENDING}
+    is_suspect = site.get("labelCheck", {}).get("reason") in SUSPECT
+    return {name: site[name] for name in ("name", "state", *(["labelCheck"] if is_suspect else []))}
 
 
 def restored_status(record: Record) -> dict[str, Any]:

@@ -4,15 +4,28 @@ from __future__ import annotations
 
 from fedward_autoconfig.capabilities import Capabilities, Capability
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_protocol.plan import Plan, Training
+from fedward_protocol.plan import Plan, Training, metric_name
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization
-from fedward_protocol.scores.known_metrics import Direction, direction_of
+from fedward_protocol.scores.known_metrics import Direction, direction_of, needs_direction
 
 
 def direction_for(metric: str, spec: FederatedJobSpec) -> Direction:
     """Return whether to maximize or minimize `metric`: as the job states, or else as is usual for that metric."""
     known = None if _has_direction(spec) else direction_of(metric, spec.data.regions or ())
     return known or spec.evaluation.direction
+
+
+def assumed_direction(spec: FederatedJobSpec) -> str | None:
+    """Return a warning if a job maximizes its metric only because it states no direction."""
+    metric = metric_name(spec.evaluation.metric) if spec.evaluation.metric else ""
+    if not metric or spec.rounds.count == 0 or _has_direction(spec):
+        return None
+    if not needs_direction(metric, spec.data.regions or ()):
+        return None
+    return (
+        f"the name {metric} does not show whether a higher or a lower value is better, so the model with the highest "
+        "is selected, which may be the worst; set evaluation.direction to maximize or minimize"
+    )
 
 
 def training_of(spec: FederatedJobSpec) -> Training:

@@ -334,10 +334,13 @@ class HubReconciler:
             for each in self._caches.aggregators.of(owner.key)
             if each.owner == owner.uid and not each.deleting and not (keep_ended and (each.ended or each.suspended))
         ]
-        if stopping:
-            writes.append(self._keep_pod_template(owner, spec, stopping[-1].attempt))
-        writes += [self._client.delete(kinds.JOB, each.namespace, each.name, each.uid) for each in stopping]
-        await _all(writes)
+
+        async def delete_aggregators() -> None:
+            # In this order, because nothing would repeat a refused patch once the Job is gone.
+            await self._keep_pod_template(owner, spec, stopping[-1].attempt)
+            await _all([self._client.delete(kinds.JOB, each.namespace, each.name, each.uid) for each in stopping])
+
+        await _all([*writes, delete_aggregators()] if stopping else writes)
 
     async def _keep_pod_template(self, owner: Owner, spec: FederatedJobSpec, attempt: int) -> None:
         """Store the aggregator's image and user with its claim, so that the model can be fetched without its Job."""

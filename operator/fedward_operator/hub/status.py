@@ -23,6 +23,7 @@ from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.conditions import Finding, find
 from fedward_operator.hub import cautions
 from fedward_operator.hub.children import Manifest
+from fedward_operator.hub.defaults import assumed_direction
 from fedward_operator.hub.label_check import labels_condition, site_verdict
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Status, Tracker
 from fedward_operator.hub.planning import evaluation_of
@@ -176,7 +177,7 @@ def _note_on_score(seen: Observed) -> str:
     """Return an addition to the message that kubectl shows beside the score."""
     metrics = seen.progress.metrics if seen.progress else seen.status.get("metrics") or {}
     evaluation = evaluation_of(seen.spec)
-    if warning := direction_warning(evaluation, seen.spec.data.regions):
+    if warning := direction_warning(evaluation, seen.spec.data.regions) or assumed_direction(seen.spec):
         return f"; warning: {warning}"
     metric = evaluation.metric
     mean = name_of_mean(metric)

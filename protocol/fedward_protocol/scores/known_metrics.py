@@ -70,6 +70,13 @@ _BY_NAME = {metric.name: metric for metric in METRICS}
 _BOOKKEEPING = frozenset({"epoch", "step", "steps", "runtime", "second", "seconds", "time", "lr"})
 _INVERSIONS = frozenset({"neg", "negative", "negated", "minus", "inv", "inverse", "reduction", "improvement", "skill"})
 """Words that may turn an error into a score to maximize, as in scikit-learn's neg_mean_squared_error."""
+_LOWER_WORDS = frozenset({"distance", "dist", "hd", "asd", "masd", "msd", "ece", "mape", "err", "perplexity"})
+"""Words that suggest that less is better. They count only in a name that mentions none of `METRICS`."""
+_HIGHER_WORDS = frozenset(
+    {"dsc", "nsd", "jaccard", "miou", "precision", "recall", "auprc", "map", "mcc", "kappa", "r2", "psnr", "ssim"}
+)
+_SHARE_WORDS = frozenset({"normalized", "normalised", "similarity", "within"})
+"""Words that can turn a distance into a share to maximize, as in normalized surface distance."""
 
 
 def known_metric(name: str) -> Metric | None:
@@ -93,9 +100,16 @@ def direction_of(name: str, regions: Collection[str] = ()) -> Direction | None:
     """
     name, _ = split_name(name, regions)
     metric = _recognised(name)
-    if metric is None or (metric.direction == "minimize" and _INVERSIONS.intersection(_words(name))):
-        return None
-    return metric.direction
+    words = set(_words(name))
+    if metric is None:
+        is_lower = words & _LOWER_WORDS and not words & (_INVERSIONS | _SHARE_WORDS | _HIGHER_WORDS)
+        return "minimize" if is_lower else None
+    return None if metric.direction == "minimize" and words & _INVERSIONS else metric.direction
+
+
+def needs_direction(name: str, regions: Collection[str] = ()) -> bool:
+    """Return whether nothing in a name shows that the default, to maximize it, or its opposite is right."""
+    return direction_of(name, regions) is None and not set(_words(name)) & (_HIGHER_WORDS | _INVERSIONS)
 
 
 def is_quality(name: str) -> bool:

@@ -77,6 +77,12 @@ def explicit_job(weights, *overrides):
     return load_job(None, [f"model.initial.file={weights}", *overrides], {"north": weights.parent}, spec=spec)
 
 
+def test_a_local_job_is_asked_for_the_direction_of_an_unknown_metric(tmp_path):
+    spec = {"model": {"network": {}}, "data": {"dataset": "data"}, "rounds": {"count": 2}}
+    (warning,) = load_job(None, ["evaluation.metric=gap"], {"north": tmp_path}, spec=spec).cautions()
+    assert "evaluation.direction" in warning
+
+
 def test_a_saved_job_states_what_it_inherits_because_a_hub_cannot_read_the_description(weights):
     (saved,) = yaml.safe_load_all(explicit_job(weights).manifest())
 

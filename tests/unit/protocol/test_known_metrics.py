@@ -13,6 +13,9 @@ from fedward_protocol.scores.known_metrics import METRICS, direction_of, split_n
         (["", "kappa", "glossary", "neg_mean_squared_error", "one_minus_loss"], None),
         (["logloss", "val_nll", "crossEntropy", "brier_score", "assd"], "minimize"),
         (["neg_brier_score", "brier_skill_score"], None),
+        (["distance", "val_surface_distance", "meanHD", "ece", "perplexity"], "minimize"),
+        (["normalized_surface_distance", "neg_distance", "recall_at_distance"], None),
+        (["surface_dice_at_distance"], "maximize"),
     ],
 )
 def test_the_direction_follows_from_the_words_of_a_name_without_those_of_its_region(names, direction):

@@ -22,7 +22,7 @@ from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.classification.scores import score_cases
 from fedward_imaging.datasets.cases import TRAINING, VALIDATION
 from fedward_imaging.datasets.classified_cases import Example
-from fedward_imaging.datasets.job_cases import Split
+from fedward_imaging.datasets.job_cases import Split, reported_counts
 from fedward_imaging.datasets.selection import check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.doubts.calibration import Calibration, describable
@@ -180,11 +180,10 @@ def _counted_for_training(cases: Split[Example[Any]]) -> list[Example[Any]]:
 
 def _connect(model: head.Tensors | Network, cases: Split[Any], samples: int, plan: Plan) -> fedward.Federation:
     validation = len(cases.validation) + len(cases.unclassified[VALIDATION])
-    federation = fedward.connect(
-        model, training_cases=samples, validation_cases=validation, skipped_cases=cases.skipped
-    )
+    skipped, set_aside = reported_counts([cases], fedward.job().min_cases)
+    federation = fedward.connect(model, training_cases=samples, validation_cases=validation, skipped_cases=skipped)
     federation.test_cases = len(cases.test)
-    federation.set_aside_cases = cases.set_aside
+    federation.set_aside_cases = set_aside
     federation.traits = traits_of(cases.listed, plan.data)
     return federation
 

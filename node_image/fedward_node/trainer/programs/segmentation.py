@@ -12,6 +12,7 @@ import torch
 import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.datasets.cases import TEST, VALIDATION
+from fedward_imaging.datasets.job_cases import reported_counts
 from fedward_imaging.datasets.selection import check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.training.allocation import reuse_freed_memory
@@ -77,11 +78,12 @@ def main() -> None:
     if isinstance(network, DINOv2Probe) and cases.training and plan.rounds.count:
         probe = ProbeRounds(network, cases.training, plan, cache)
     groups = CaseGroups(job, plan)
+    skipped, set_aside = reported_counts([cases], job.min_cases)
     federation = fedward.connect(
-        network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=cases.skipped
+        network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=skipped
     )
     federation.test_cases = len(cases.test)
-    federation.set_aside_cases = cases.set_aside
+    federation.set_aside_cases = set_aside
     federation.traits = traits_of(cases.listed, plan.data)
     sample = _SAMPLE_OF_PICTURES if len(plan.training.patch) == 2 else _SAMPLE_OF_VOLUMES
     labels = LabelCheck(job, plan, cases.listed, partial(check_masks, network, plan), sample)

@@ -8,7 +8,7 @@ import socket
 import ssl
 import subprocess
 import threading
-from contextlib import closing
+from contextlib import ExitStack, closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from types import SimpleNamespace
@@ -191,17 +191,38 @@ def test_wrong_options_for_a_pacs_are_explained_and_the_right_ones_import(pacs, 
     assert_labels(out, EXPECTED)
 
 
-def test_a_password_over_plain_http_gets_a_warning(run, tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("host", "options", "arrives"),
+    [("127.0.0.2", [], False), ("127.0.0.1", [], False), ("127.0.0.2", ["--allow-http-password"], True)],
+    ids=["direct", "redirected", "allowed"],
+)
+def test_a_password_travels_over_plain_http_only_if_that_is_allowed(run, tmp_path, monkeypatch, host, options, arrives):
+    received = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            received.append(self.headers["Authorization"])
+            self.send_response(401 if self.server is remote else 307)
+            self.send_header("Location", f"http://127.0.0.2:{remote.server_port}/")
+            self.end_headers()
+
     (tmp_path / "studies").write_text("1.2.3.4")
+    (tmp_path / "netrc").write_text("machine 127.0.0.2 login made password up")
     monkeypatch.setenv("no_proxy", "*")
     monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.2", 0))  # held by this test, and not known as this machine's own name
-        address = f"http://127.0.0.2:{closed.getsockname()[1]}"
-        for entry in ("", "machine 127.0.0.2 login made password up"):
-            (tmp_path / "netrc").write_text(entry)
-            text = run("--studies", tmp_path / "studies", "--retries=0", source=address, code=2)
-            assert ("unencrypted" in text) == bool(entry)
+    with ExitStack() as stack:
+        # 127.0.0.2 is not known as this machine's own name.
+        servers = {
+            each: stack.enter_context(ThreadingHTTPServer((each, 0), Handler)) for each in ("127.0.0.1", "127.0.0.2")
+        }
+        remote = servers["127.0.0.2"]
+        for server in servers.values():
+            threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+            stack.callback(server.shutdown)
+        address = f"http://{host}:{servers[host].server_port}"
+        text = run("--studies", tmp_path / "studies", "--retries=0", *options, source=address, code=2)
+    assert "unencrypted" in text
+    assert any(received) == arrives
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])

@@ -2,13 +2,14 @@
 
 import json
 import shutil
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 from tests.unit.cli.importing.exports import LIVER, write_study
 from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 from tests.unit.node.trainer.brats_folders import a_plan
-from tests.unit.node.trainer.own_programs import bundle_lists, federation_at
+from tests.unit.node.trainer.own_programs import bundle_lists, federation_at, job_at
 from typer.testing import CliRunner
 
 from fedward_cli.data.check import check_folders
@@ -17,6 +18,7 @@ from fedward_cli.main import app
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.opening import Exclusion, open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.programs.cases import load_cases
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -174,6 +176,22 @@ def test_the_check_names_a_misnamed_description_instead_of_asking_again(root):
     shutil.copytree(root / "drawn", root / "drafts")
     (root / "dataset.json").rename(root / "dataset.json.txt")
     assert "dataset.json.txt is not read" in CliRunner().invoke(app, ["data", "check", str(root)]).output
+
+
+@pytest.mark.parametrize(
+    ("aside", "damaged", "min_cases", "counts"),
+    [
+        (["P3_a", "P3_b"], ["P5_a", "P6_a"], 2, (0, 2)),
+        (["P3_a", "P6_b"], ["P5_a", "P5_b"], 2, (2, 0)),
+        (["P3_a", "P3_b"], ["P5_a", "P5_b"], 0, (2, 2)),
+    ],
+)
+def test_the_cases_that_are_left_out_are_counted_only_for_enough_patients(root, aside, damaged, min_cases, counts):
+    declare(root, setAside=aside)
+    for name in damaged:
+        (root / f"images/{name}.nii.gz").write_bytes(b"damaged")
+    found = load_cases(replace(job_at(root, modalities=["mr"], regions={"liver": ["liver"]}), min_cases=min_cases))
+    assert (found.set_aside, found.skipped) == counts
 
 
 def test_each_excluded_case_has_its_reason(root):

@@ -4,7 +4,9 @@ import pytest
 from tests.unit.operator.hub.factories import KEY, UID, SimulatedJob, aggregator, pod, progress, site_job, site_jobs
 
 from fedward_operator import naming
+from fedward_operator.conditions import find
 from fedward_operator.hub.backup import job_uid, read_record, record_of, restored_status
+from fedward_operator.hub.observed import PlanNotes
 
 SPEC = {"rounds": {"count": 5}, "suspend": False}
 
@@ -41,6 +43,19 @@ def test_a_finished_job_keeps_its_outcome_score_and_model():
     job.after(3600)
     for name in ("state", "score", "model", "completionTime", "progress", "attempt"):
         assert job.status[name] == before[name]
+
+
+def test_a_finished_job_keeps_its_warnings():
+    reported = progress()
+    reported.sites[0].label_check.reason, reported.sites[0].label_check.message = "MasksMirrored", "Mirrored."
+    reported.sites[0].update_verdicts.add(reason="UpdateRefused", statement="Left out.")
+    notes = PlanNotes(5, (), None, "the positive class is guessed")
+    job = trained().after(60, aggregator=aggregator(), site_jobs=site_jobs(), progress=reported, new_notes=notes)
+    before = job.after(60, aggregator=aggregator(complete=True)).status
+    job.status = restored_status(read_record(restored(before)))
+    job.after(3600)
+    for kind in ("SettingsChecked", "LabelsDoubtful", "UpdatesDoubtful"):
+        assert find(job.status["conditions"], kind)["message"] == find(before["conditions"], kind)["message"]
 
 
 def test_a_job_on_an_empty_volume_says_so():

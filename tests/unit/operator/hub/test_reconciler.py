@@ -15,6 +15,7 @@ from fedward_operator.hub import resources
 from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
 from fedward_operator.hub.reconciler import HubReconciler
 from fedward_operator.kube import kinds
+from fedward_operator.kube.client import ApiError
 from fedward_protocol.datasets.inspection import pack_statistics
 from fedward_protocol.plan import Plan
 
@@ -74,8 +75,8 @@ class NoAggregators:
 class Hub:
     """A reconciler at a time that tests set."""
 
-    def __init__(self):
-        self.now, self.api = NOON, Api()
+    def __init__(self, api=None):
+        self.now, self.api = NOON, api or Api()
         self.caches = HubCaches(lambda _: None, lambda _: None, lambda _: None, lambda: self.now)
         clock = lambda: self.now.timestamp()  # noqa: E731
         writer = StatusWriter(self.api, kinds.FEDERATED_JOB, self.caches.jobs, lambda: False, clock)
@@ -119,6 +120,31 @@ async def test_trainers_that_missed_the_end_of_a_completed_job_are_suspended(hub
         hub.now = job.now + timedelta(seconds=seconds)
         await hub.reconciler.reconcile(KEY)
         assert [part["spec"]["site"] for kind, part in hub.api.writes if kind is kinds.SITE_JOB] == suspended
+
+
+async def test_a_suspended_job_keeps_its_aggregator_until_its_volume_records_how_to_fetch_it():
+    class Refusing(Api):
+        may_patch_claims = False
+
+        async def patch(self, kind, namespace, name, changes):
+            if kind is kinds.CLAIM and not self.may_patch_claims:
+                raise ApiError(403, "Forbidden", "User may not")
+            return await super().patch(kind, namespace, name, changes)
+
+        async def delete(self, kind, _namespace, name, _uid):
+            self.writes.append(("deleted", kind))
+
+    hub, owner = Hub(Refusing()), Owner(*KEY, UID)
+    for site in SITES:
+        join(hub, site)
+    await settle(hub, spec(suspend=True))
+    hub.caches.claims.put(stored(resources.claim(owner, SETTINGS)))
+    hub.caches.aggregators.put(stored(resources.aggregator_job(owner, spec(), 1, SETTINGS, has_model=True)))
+
+    for hub.api.may_patch_claims in (False, True):
+        again_s = await hub.reconciler.reconcile(KEY)
+        assert (("deleted", kinds.JOB) in hub.api.writes) == hub.api.may_patch_claims
+        assert again_s or hub.api.may_patch_claims
 
 
 def join(hub, site, published=None, gpus=0, version=""):

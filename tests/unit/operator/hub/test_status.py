@@ -41,6 +41,19 @@ def test_a_job_with_tracking_on_a_hub_without_it_has_a_condition_and_an_event():
     assert not any(each["type"] == "Tracked" for each in SimulatedJob().after().status["conditions"])
 
 
+@pytest.mark.parametrize(
+    ("evaluation", "warns"),
+    [
+        ({"metric": "val/gap"}, True),
+        ({"metric": "val/gap", "direction": "maximize"}, False),
+        *(({"metric": name}, False) for name in ("distance", "kappa", "neg_mse", "dice")),
+    ],
+)
+def test_a_job_is_asked_for_the_direction_of_an_unknown_metric(evaluation, warns):
+    job = SimulatedJob().started().after(10, **RUNNING | {"spec": spec(evaluation=evaluation)})
+    assert ("evaluation.direction" in find(job.status["conditions"], "Running")["message"]) == warns
+
+
 def test_a_running_job_shows_its_progress():
     job = SimulatedJob().started().after(10, **RUNNING | {"progress": progress("Evaluating", 3, metrics={"dice": 0.8})})
 
