@@ -104,9 +104,7 @@ class _Start:
             try:
                 await step()
                 break
-            except (ApiError, UnavailableError) as error:
-                if isinstance(error, ApiError) and error.is_final:
-                    raise
+            except (ApiError, UnavailableError) as error:  # a restarted server refuses all until it has its roles
                 self._problem = f"waiting for the API server: {error}"
                 _log.warning("waiting for the API server", extra={"error": str(error)})
             await asyncio.sleep(_BACKOFF.after(failures))
