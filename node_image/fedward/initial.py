@@ -13,6 +13,7 @@ from fedward.models import Arrays, Model, arrays_of, load_into
 from fedward.weights import read_weights, without_wrapper
 from fedward_protocol import plan as plans
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
+from fedward_protocol.linear_head import with_rounded_statistics
 from fedward_protocol.profiles import PROFILES, SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tasks import built_in_task
@@ -97,8 +98,9 @@ def _without_bundling(found: Arrays, own: Arrays) -> Arrays:
     if not is_linear_head:
         return found
     solver = {name: values for name, values in own.items() if name.startswith(SOLVER)}
-    # An earlier solver's gradients would show this job's sites whose scans it has used.
-    return {name: values for name, values in found.items() if name.startswith(HEAD_TENSORS)} | solver
+    head = {name: values for name, values in found.items() if name.startswith(HEAD_TENSORS)}
+    # The earlier gradients and exact statistics would show this job's sites whose scans trained that head.
+    return with_rounded_statistics(head) | solver
 
 
 def _other_channels(own: Arrays, found: Arrays) -> list[str]:

@@ -286,11 +286,24 @@ def write_tensors(path: Path, tensors: Mapping[str, Values], metadata: Mapping[s
     Raises:
         RefusedError: STORAGE_FULL.
     """
-    layout = Layout.of((TensorSpec(name, "F32", np.shape(values)) for name, values in tensors.items()), metadata)
+    layout = _layout_of(tensors, metadata)
     with writing(path, layout) as writer:
         for spec in layout.specs:
             writer.write(np.asarray(tensors[spec.name]))
     return writer.digest()
+
+
+def digest_tensors(tensors: Mapping[str, Values], metadata: Mapping[str, str] | None = None) -> str:
+    """Return the hexadecimal SHA-256 of the file that `write_tensors` would write."""
+    layout = _layout_of(tensors, metadata)
+    hashed = hashlib.sha256(layout.header)
+    for spec in layout.specs:
+        hashed.update(np.asarray(tensors[spec.name], _NUMPY_TYPES["F32"]).tobytes())
+    return hashed.hexdigest()
+
+
+def _layout_of(tensors: Mapping[str, Values], metadata: Mapping[str, str] | None) -> Layout:
+    return Layout.of((TensorSpec(name, "F32", np.shape(values)) for name, values in tensors.items()), metadata)
 
 
 def read_tensors(path: Path) -> dict[str, Values]:

@@ -127,6 +127,14 @@ def test_without_forks_the_processes_start_as_in_pods_and_train_the_same_model(
     assert not {"services.log", "programs.log"} & {log.name for log in (tmp_path / "plain/out/logs").iterdir()}
 
 
+def test_a_run_with_the_sparse_vector_technique_states_its_epsilon_as_no_guarantee(tmp_path: Path) -> None:
+    result = federate(tmp_path, overrides=(*ONE_SITE, "rounds.count=1", "privacy.filters=[{name: svt}]"))
+
+    (finding,) = (each for each in result.findings if each.code == "UpdatesFiltered")
+    assert "(svt). That is no guarantee: ε is too large" in finding.message
+    assert f"ε = {result.sites[0].spent_epsilon:.3g}," in finding.message
+
+
 def test_gateways_that_are_forks_of_one_server_add_different_noise(tmp_path: Path) -> None:
     settings = (*ONE_SITE, "rounds.count=1", "privacy.filters=[{name: gaussianNoise, maxNorm: 0.001, multiplier: 5}]")
     models = []

@@ -1,5 +1,6 @@
 """A real classifier: one patient opts out before a run is continued, and another is erased afterwards."""
 
+import asyncio
 import shutil
 
 import numpy as np
@@ -10,12 +11,15 @@ from tests.process.in_process import fedward
 from tests.process.stored_files import undocumented_in_run
 from tests.process.test_signed_study import files_naming
 from tests.unit.imaging.classification.factories import published_backbone
+from tests.unit.node.factories import Audit
+from tests.unit.protocol.test_job_token import job_token
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import read_folder
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.records import read_result
 from fedward_node.gateway.audit import read_records
+from fedward_node.gateway.cohorts import Cohorts
 from fedward_protocol.datasets.cohort import Cohort, pseudonym
 from fedward_protocol.datasets.patient_split import validation_patients
 from fedward_protocol.files import digest_file
@@ -161,6 +165,16 @@ def test_a_site_without_the_weights_takes_the_researchers_file_or_the_announced_
     for weights in (damaged, tmp_path / "stripped"):
         fedward(*get, f"--weights={weights}", f"--out={tmp_path / 'refused'}", code=2)
     assert not (tmp_path / "refused").exists()
+
+
+def test_the_researchers_file_is_recognised_by_the_sites_that_it_was_delivered_to(run, tmp_path):
+    state = shutil.copytree(run.gateway("north"), tmp_path / "state")
+    later = job_token(dataset="data")
+    cohort = asyncio.run(Cohorts(state, Audit()).read(later, read_result(run.out).model.digest))
+    assert pseudonym(key_file(run).read_bytes(), STAYING) in {each.patient for each in cohort.earlier}
+
+    without_models = shutil.copytree(run.out, tmp_path / "out", ignore=shutil.ignore_patterns("models"))
+    assert read_result(run.out).model.digest[:12] in fedward("audit", "patient", STAYING, f"--from={without_models}")
 
 
 def test_the_manual_lists_every_file_that_a_job_leaves_and_those_that_name_patients(run):

@@ -114,13 +114,13 @@ def strip(
 ) -> None:
     """Copy a model without the statistics that show whose scans trained it.
 
-    These are the covariance in models of version 0.5, and the gradients of a classifier's solver.
-    The copy predicts the same. Of a run, only the bundle is copied.
+    These are the covariance in models of version 0.5, and a linear head's gradients and exact
+    means. The copy predicts the same. Of a run, only the bundle is copied.
     """
     from fedward_cli.models.stripped_copy import write_stripped_copy
 
     if removed := write_stripped_copy(model, out):
         typer.echo(printable(f"wrote {out} without {' and '.join(removed)}; {model} is unchanged, so keep it private"))
     else:
-        typer.echo(printable(f"wrote {out}; the copied weights had no covariance and no gradients to remove"))
+        typer.echo(printable(f"wrote {out}; the copied weights had no such statistics to remove"))
     typer.echo("Weights that were trained without differential privacy can still reveal who took part.")

@@ -40,7 +40,7 @@ def write_monai_bundle(folder: Folder, plan: Plan) -> None:
 def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str, float]) -> None:
     """Write a classifier's bundle.
 
-    A linear head is written without the solver's gradients, and with its backbone if this machine has those weights.
+    A linear head, which `deliver` has stripped, is written with its backbone if this machine has those weights.
     """
     description = describe(plan, None, thresholds).model_dump(mode="json", by_alias=True)
     write_files(folder.bundle, {DESCRIPTION: json.dumps(description, indent=2) + "\n", **notice(plan)})

@@ -24,6 +24,7 @@ _MODULES = (
     "fedward_imaging.training.dinov2",
     "fedward_imaging.training.grey_range",
     "fedward_protocol.dinov2_sizes",
+    "fedward_protocol.linear_head",
 )
 _PACKAGES = ("nibabel", "numpy", "pillow", "safetensors", "timm", "torch")
 

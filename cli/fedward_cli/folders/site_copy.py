@@ -10,12 +10,13 @@ from typing import IO, Protocol
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.stripping import original_digest, strip_weights
+from fedward_cli.folders.stripping import strip_weights
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.kept_models import CASES, FILES, LABELS, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.spreadsheets import requote
+from fedward_protocol.stripped_copies import original_digest
 from fedward_protocol.tensors import read_tensors, write_tensors
 
 SITE_MODEL = "site-model.safetensors"
@@ -34,7 +35,7 @@ class KeptFiles(Protocol):
 def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
     """Copy a kept model and check each file. The receipt, which is returned, is written last.
 
-    A linear head is copied without its solver's memory, which shows whose scans trained it.
+    A linear head is copied without its solver's memory and exact statistics, which show whose scans trained it.
 
     Args:
         receipt: The receipt of the model to copy.

@@ -22,7 +22,7 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     plan = read_plan(folder)
     yield f"wrote {folder}: {receipt.job.name}, round {receipt.model.round}, SHA-256 {receipt.model.sha256}"
     if (copied := receipt.files[MODEL].sha256) != receipt.model.sha256:
-        yield f"{MODEL} leaves out the solver's memory, which shows who trained it, so its SHA-256 is {copied}"
+        yield f"{MODEL} leaves out statistics that show who trained it, so its SHA-256 is {copied}"
     yield from list(_scores(folder, plan.evaluation.metric)) or [f"{receipt.site} has no scores of this model"]
     for target in plan.data.targets or ():
         yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"

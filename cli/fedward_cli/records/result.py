@@ -112,7 +112,7 @@ class ModelRecord(Record):
     announced_digest: str = Field("", exclude_if=lambda value: not value)
     """The SHA-256 in the job's status and the audit logs, if it differs from `digest`.
 
-    It differs for a linear head, which is delivered without its solver's state.
+    It differs for a linear head, which is delivered without its solver's state and exact statistics.
     """
 
 

@@ -71,7 +71,7 @@ def for_patients(subject: Subject, account: Account) -> list[Row]:
 def _recipients(account: Account) -> Iterator[str]:
     sent = ["what the model learns from your patients (updates)"] if account.sends_updates else []
     if account.sends_updates and has_exact_head(account.plan):
-        sent.append("statistics of your scans that can show who took part and stay in the model")
+        sent.append("statistics of your scans that can show who took part, of which rounded ones stay in the model")
     elif account.sends_updates and sends_profiles(account.plan):
         sent.append("statistics of your scans that can hint at who took part and stay in the model")
     if account.sends_scores:

@@ -200,7 +200,10 @@ def _times(count: int) -> str:
 
 def _profiles(plan: Plan) -> str:
     if has_exact_head(plan):  # it is fitted with them, also where a policy allows no profiles
-        return "exact means, variances and gradients of their features. These and the updates can show who took part"
+        return (
+            "rounded means and variances of their features. The hub and the job's sites also get exact ones and "
+            "gradients. These, and the model's weights, can show who took part"
+        )
     if plan.training.coarse_profile:
         return (
             f"a few exact averages of validation cases, and rounded means of {FEWEST_PROFILED_PATIENTS} or more "

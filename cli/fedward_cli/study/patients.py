@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path, PurePath
@@ -15,7 +15,6 @@ from fedward_cli.cluster.kubectl import ClusterError, kubectl
 from fedward_cli.cluster.trainer_states import TrainerState, trainer_states
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
-from fedward_cli.folders.stripping import original_digest
 from fedward_cli.local.cohorts import earlier_runs, key_file
 from fedward_cli.local.erasure import SiteFiles
 from fedward_imaging.importing.erasure import copies_in, state_folders
@@ -28,6 +27,7 @@ from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.files import digest_file
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.stripped_copies import original_digest
 
 _CAVEAT = "Spell the name exactly as in the data set. Jobs without a cohort may have used the patient too."
 _AFTER_ERASURE = (
@@ -53,7 +53,8 @@ class Answer:
     def add_uses(self, found: dict[str, Any], key: bytes, prefix: str = "") -> list[PatientUse]:
         """Add a line for each job in a gateway's reply `found` that has used the patient, and return these uses."""
         uses = [PatientUse.model_validate(each) for each in found["uses"]]
-        self.lines += [prefix + line for line in [*map(_describe, uses)] or ["no job's cohort has this patient"]]
+        described = [_describe(use, found.get("stripped", {})) for use in uses]
+        self.lines += [prefix + line for line in described or ["no job's cohort has this patient"]]
         self.lines += [f"{prefix}{job} continues a model that they trained" for job in found.get("continued", ())]
         self.is_known |= bool(uses)
         if set(found["keys"]) - {key_id(key)}:
@@ -204,7 +205,7 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
             may_have_read = held[site] or uses[site]["uses"] or not uses[site]["keys"]
             if may_have_read and (unsearched := files.of_own_program()):
                 answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
-    if any(each["uses"] for each in uses.values()):
+    if any(each["uses"] and not each["stripped"] for each in uses.values()):  # a site that keeps no model
         answer.lines += _stripped_model(folder)
     _add_earlier_runs(answer, folder, name)
     return answer
@@ -312,11 +313,13 @@ def _check_choice(places: set[str], only: Collection[str], kind: str, *, erase: 
         )
 
 
-def _describe(use: PatientUse) -> str:
+def _describe(use: PatientUse, stripped: Mapping[str, str]) -> str:
     record = use.record
     cases = f"{use.cases} case{'' if use.cases == 1 else 's'}"
     left = "; has opted out since" if use.has_left else ""
     model = f"; delivered the model {record.model[:12]}" if record.model else ""
+    if copy := stripped.get(record.model or ""):
+        model += f", whose stripped copy is {copy[:12]}"
     job = f"{record.job.namespace}/{record.job.name}"
     return f"{job} on {record.dataset}, from {record.fixed_at:%Y-%m-%d}: {cases} for {use.part}{left}{model}"
 

@@ -1,29 +1,21 @@
 """The linear head on a frozen backbone's features, as tensors that a federation exchanges.
 
-A delivered bundle contains a copy of this file, so it imports only NumPy and `logistic`.
+A delivered bundle contains a copy of this file, so it imports only NumPy, `logistic` and `linear_head`.
 """
 
 from __future__ import annotations
-
-from typing import TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.classification.logistic import Floats
-
-Tensors: TypeAlias = dict[str, NDArray[np.float32]]
-
-WEIGHT = "head.weight"
-BIAS = "head.bias"
-MEAN = "features.running_mean"
-SQUARES = "squares.running_mean"
-"""The mean of the features' squares; unlike a variance, it can be averaged over sites."""
-GRADIENT = "solver.gradient"
-"""A site submits its own gradient here, and receives the mean over all sites' cases."""
-
-_LEAST_VARIANCE = 1e-3
-"""The floor of a feature's variance, so that a constant feature is not divided by its rounding errors."""
+from fedward_protocol.linear_head import BIAS as BIAS
+from fedward_protocol.linear_head import GRADIENT as GRADIENT
+from fedward_protocol.linear_head import MEAN as MEAN
+from fedward_protocol.linear_head import SQUARES as SQUARES
+from fedward_protocol.linear_head import WEIGHT as WEIGHT
+from fedward_protocol.linear_head import Tensors as Tensors
+from fedward_protocol.linear_head import variances_of
 
 
 def first_head(features: int, logits: int) -> Tensors:
@@ -52,11 +44,7 @@ def inputs_of(features: Floats, tensors: Tensors) -> Floats:
     A private head has no variances, which would cost more of the budget than they gain. It scales each case instead.
     """
     centred = equal_length(features) - tensors[MEAN]
-    scaled: Floats
-    if SQUARES in tensors:
-        scaled = centred / np.sqrt(np.maximum(tensors[SQUARES] - np.square(tensors[MEAN]), _LEAST_VARIANCE))
-    else:
-        scaled = equal_length(centred)
+    scaled: Floats = centred / np.sqrt(variances_of(tensors)) if SQUARES in tensors else equal_length(centred)
     return np.hstack([scaled, np.ones((len(features), 1), scaled.dtype)])
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 
 import numpy as np
@@ -11,6 +10,7 @@ from fedward_imaging.classification import head
 from fedward_imaging.classification.logistic import Floats
 from fedward_imaging.doubts.limits import Limits, distance_row
 from fedward_imaging.doubts.scan_check import ScanCheck
+from fedward_protocol.linear_head import KEPT, describes_scans, is_rounded
 from fedward_protocol.plan import Plan
 from fedward_protocol.prediction_checks import why_uncalibrated
 from fedward_protocol.profiles import VALIDATION_PROFILE
@@ -21,8 +21,9 @@ _UNCALIBRATED = "not calibrated: the limit for scans of another kind, which is t
 
 
 def distances(features: Floats, tensors: head.Tensors) -> Floats:
-    """Return the mean square of each case's standardised features."""
-    return np.asarray(np.square(head.inputs_of(features, tensors)[:, :-1]).mean(axis=1))
+    """Return the mean square of each case's standardised features; of a rounded head, those that it describes."""
+    inputs = head.inputs_of(features, tensors)[:, :-1]
+    return np.asarray(np.square(inputs[:, KEPT] if is_rounded(tensors) else inputs).mean(axis=1))
 
 
 def calibrate_head(tensors: head.Tensors, validation: Sequence[Floats]) -> None:
@@ -34,9 +35,7 @@ def check_of_head(tensors: head.Tensors, plan: Plan) -> ScanCheck:
     """Return the check for unfamiliar scans of a linear head. The check takes the features of one scan."""
     if head.SQUARES not in tensors:
         return ScanCheck.impossible(why_uncalibrated(plan))
-    # Each case's features have a mean square of 1, and so has any mean of them.
-    is_mean = math.isclose(tensors[head.SQUARES].mean(), 1, abs_tol=1e-4)
-    if not (is_mean and tensors[head.MEAN].any()):
+    if not describes_scans(tensors):
         return ScanCheck.impossible("the head's statistics are not the means of its training scans, as after a filter")
     calibrated = Limits.read(tensors.get(VALIDATION_PROFILE)).distance
     limit = calibrated or _DEFAULT_LIMIT

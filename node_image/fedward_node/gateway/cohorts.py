@@ -21,6 +21,7 @@ from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.stripped_copies import digests_of_copies
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -103,6 +104,7 @@ class Cohorts:
 
     def __init__(self, state: Path, audit: JobAudit) -> None:
         self._store = CohortStore(state)
+        self._models = state / "models"
         self._audit = audit
         self._writing = asyncio.Lock()
         self._departures = Departures(state)
@@ -209,10 +211,12 @@ class Cohorts:
     def _new_record(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> CohortRecord:
         # Also by name: a site that was lost before the end of a job does not know its model.
         name = (token.job.namespace, token.initial_job)
+        copies = digests_of_copies(self._models) if initial else {}
+        digests = {initial, *(original for original, copy in copies.items() if copy == initial)}
         parents = [
             each
             for each in self._store.records()
-            if each.model == initial or each.job.uid in ancestors or (each.job.namespace, each.job.name) == name
+            if each.model in digests or each.job.uid in ancestors or (each.job.namespace, each.job.name) == name
         ]
         continues = {uid for each in parents for uid in (each.job.uid, *each.continues)} - {token.job.uid}
         return CohortRecord(

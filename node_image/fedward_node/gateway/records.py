@@ -17,10 +17,11 @@ from fedward_node.gateway.ledger import Ledger
 from fedward_protocol.datasets.erasure import Cause, Selection
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
+from fedward_protocol.stripped_copies import digests_of_copies
 
 
 def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
-    """Return how jobs have used a patient, and the ids of the keys with which the cohorts were fixed."""
+    """Return how jobs have used a patient, the digests of stripped models, and the ids of the cohorts' keys."""
     store = CohortStore(state)
     records = store.records()
     uses = list(store.uses({pseudonym}))
@@ -29,6 +30,7 @@ def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
     return {
         "uses": [use.model_dump(mode="json", by_alias=True) for use in uses],
         "continued": [f"{job.namespace}/{job.name}" for job in heirs],
+        "stripped": digests_of_copies(state / "models"),
         "keys": sorted({store.cohort(record.job.uid).key for record in records} - {""}),
     }
 

@@ -122,6 +122,16 @@ def test_a_filter_is_stated_with_its_epsilon_and_as_the_possible_cause_of_a_poor
     assert "foregroundFraction" not in found["PredictionsTooLarge"].remedy
 
 
+def test_the_noise_of_private_training_is_named_as_the_possible_cause_of_a_poor_model(tmp_path):
+    sites = runs.site_results(runs.SITES, 6, metrics=POOR, patient_loss=PrivacyLoss(epsilon=8, delta=1e-5))
+    network = Network(patient_privacy="ε = 8, δ = 1e-05")
+
+    found = shown(tmp_path, runs.result(sites=sites, network=network, segmentation={"regions": ["liver"]}))
+
+    assert "noise of training.differentialPrivacy" in found["PredictionsTooLarge"].remedy
+    assert "foregroundFraction" not in found["PredictionsTooLarge"].remedy
+
+
 @pytest.mark.parametrize(
     ("epsilon", "traits", "claim"),
     [

@@ -35,6 +35,7 @@ from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol import classifier
+from fedward_protocol.linear_head import with_rounded_statistics
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.plan.applicability import misplaced_fields
 from fedward_protocol.prediction_checks import sends_profiles
@@ -78,7 +79,8 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
     trainer = _HeadTrainer(plan, counted) if counted and plan.rounds.count else None
 
     def score(examples: Sequence[Example[Features]]) -> fedward.Scores:
-        return score_cases([head.logits_of(each.kept[None], tensors)[0] for each in examples], examples, plan)
+        delivered = with_rounded_statistics(tensors)  # so that scoring the delivered file gives the same digits
+        return score_cases([head.logits_of(each.kept[None], delivered)[0] for each in examples], examples, plan)
 
     samples = len({each.patient for each in counted}) if is_private else len(counted)
     groups = CaseGroups(job, plan)

@@ -1,0 +1,103 @@
+"""The tensors of a classifier's linear head, and their rounding for a model that is passed on.
+
+The exact means and variances of the features show whose scans trained the head. A delivered head keeps rounded ones
+of every fourth feature, with which prediction finds unfamiliar scans. Weights and bias absorb the difference, so the
+logits stay. `python -m bench membership` measures what the rounded statistics still show.
+
+Researcher and hospitals must get the same bytes on any machine, so rounding uses only arithmetic that IEEE 754
+defines exactly: no logarithms, and no sums whose order a library chooses.
+
+A delivered bundle contains a copy of this file, so it imports only NumPy.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+Tensors: TypeAlias = dict[str, NDArray[np.float32]]
+_Floats: TypeAlias = NDArray[np.floating[Any]]
+
+WEIGHT = "head.weight"
+BIAS = "head.bias"
+MEAN = "features.running_mean"
+SQUARES = "squares.running_mean"
+"""The mean of the features' squares; unlike a variance, it can be averaged over sites."""
+GRADIENT = "solver.gradient"
+"""A site submits its own gradient here, and receives the mean over all sites' cases."""
+
+KEPT = slice(None, None, 4)
+"""The features whose rounded statistics stay. The others get a mean of 0 and one common variance."""
+_STEP = 2
+"""Means are rounded to multiples of about so many standard deviations."""
+_USUAL_LIMIT = 2.5
+"""Rounding adds to every scan's distance. The variances grow so that a scan at this distance keeps it."""
+_LEAST_VARIANCE = 1e-3
+"""The floor of a feature's variance, so that a constant feature is not divided by its rounding errors."""
+
+
+def variances_of(tensors: Tensors) -> NDArray[np.float32]:
+    """Return the variances with which a head that is not private scales its features."""
+    return np.maximum(tensors[SQUARES] - np.square(tensors[MEAN]), _LEAST_VARIANCE)
+
+
+def describes_scans(tensors: Tensors) -> bool:
+    """Return whether such a head has the exact or rounded means of scans. A privacy filter can destroy them."""
+    # Each case's features have a mean square of 1, and so has any exact mean of them.
+    is_mean = is_rounded(tensors) or math.isclose(_mean(tensors[SQUARES]), 1, abs_tol=1e-4)
+    return is_mean and bool(tensors[MEAN].any())
+
+
+def has_exact_statistics(tensors: Tensors) -> bool:
+    """Return whether a model is a linear head whose statistics have no noise, and have not been rounded."""
+    if not tensors.keys() >= {WEIGHT, BIAS, MEAN, SQUARES}:
+        return False
+    logits, features = tensors[BIAS].size, tensors[MEAN].size
+    shapes = [tensors[name].shape for name in (WEIGHT, BIAS, MEAN, SQUARES)]
+    if shapes != [(logits, features), (logits,), (features,), (features,)]:
+        return False
+    return all(np.isfinite(tensors[name]).all() for name in (WEIGHT, MEAN, SQUARES)) and not is_rounded(tensors)
+
+
+def is_rounded(tensors: Tensors) -> bool:
+    """Return whether a head that is not private has statistics of no other features than `KEPT`."""
+    means, squares = (np.delete(tensors[name], KEPT) for name in (MEAN, SQUARES))
+    return not means.any() and len(np.unique(squares)) <= 1
+
+
+def with_rounded_statistics(tensors: Tensors) -> Tensors:
+    """Return a head that gives the same logits without its exact means and variances; any other model as it is."""
+    if not has_exact_statistics(tensors):
+        return tensors
+    mean = tensors[MEAN].astype(np.float64)
+    variances = variances_of(tensors).astype(np.float64)
+    new_mean = np.zeros(len(mean))
+    # A variance near the true ones keeps the size of the weights, from which a later job may start.
+    new_variances = np.full(len(mean), _nearest_power_of_two(_mean(variances)))
+    if describes_scans(tensors):  # rounding must not make statistics look usable that a filter has destroyed
+        new_mean[KEPT], new_variances[KEPT] = _rounded(mean[KEPT], variances[KEPT])
+    new = {MEAN: new_mean.astype(np.float32), SQUARES: (np.square(new_mean) + new_variances).astype(np.float32)}
+    folded = tensors[WEIGHT] / np.sqrt(variances)
+    new[WEIGHT] = (folded * np.sqrt(variances_of(new).astype(np.float64))).astype(np.float32)
+    shifts = [math.fsum(row) for row in folded * (new[MEAN] - mean)]
+    new[BIAS] = (tensors[BIAS] + np.array(shifts)).astype(np.float32)
+    return tensors | new
+
+
+def _rounded(mean: _Floats, variances: _Floats) -> tuple[_Floats, _Floats]:
+    coarse = _nearest_power_of_two(variances)
+    step = _STEP * np.sqrt(coarse)
+    rounded = step * np.round(mean / step).astype(int)  # a float would keep the sign of a mean that becomes 0
+    growth = _mean((variances + np.square(rounded - mean) / _USUAL_LIMIT) / coarse)
+    return rounded, round(growth, 2) * coarse
+
+
+def _nearest_power_of_two(values: _Floats | float) -> _Floats:
+    return np.asarray(np.ldexp(0.5, np.frexp(values * math.sqrt(2))[1]))
+
+
+def _mean(values: _Floats) -> float:
+    return math.fsum(values) / len(values)

@@ -1,0 +1,64 @@
+"""The link between a model as the hub announced it, and its copy without the statistics that show who trained it.
+
+Job status, audit logs and cohorts have the SHA-256 of the original, and people hold the copy. So the copy's header
+names its original, and a site computes the copy's SHA-256 from the original that it keeps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
+from fedward_protocol.kept_models import MODEL, list_models
+from fedward_protocol.linear_head import GRADIENT, Tensors, with_rounded_statistics
+from fedward_protocol.profiles import PROFILES
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import TensorFile, digest_tensors
+
+_ORIGINAL = "fedward.original_sha256"
+_CHECKSUM = "fedward.tensors_sha256"
+
+
+def has_solver(names: Collection[str]) -> bool:
+    """Return whether these are the tensors of a linear head with its solver's memory."""
+    return GRADIENT in names and all(name.startswith((*HEAD_TENSORS, *PROFILES)) for name in names)
+
+
+def stripped_head(tensors: Tensors) -> Tensors:
+    """Return a linear head without its solver's memory and its exact statistics; any other model as it is."""
+    if has_solver(tensors):
+        tensors = {name: values for name, values in tensors.items() if not name.startswith(SOLVER)}
+    return with_rounded_statistics(tensors)
+
+
+def header_of_copy(tensors: Tensors, original: str) -> dict[str, str]:
+    """Return the metadata of a stripped copy with these tensors, given the SHA-256 of its original."""
+    return {_ORIGINAL: original, _CHECKSUM: digest_tensors(tensors)}
+
+
+def original_digest(weights: Path) -> str | None:
+    """Return the SHA-256 of the original that a stripped copy names; None for any other file, or a damaged one.
+
+    This detects damage and a mix-up. It cannot detect a forgery, because whoever writes a file writes its header.
+    """
+    try:
+        model = TensorFile(weights)
+    except (OSError, RefusedError):
+        return None
+    metadata = model.layout.metadata
+    is_intact = _CHECKSUM in metadata and metadata[_CHECKSUM] == digest_tensors(model.tensors())
+    return metadata.get(_ORIGINAL) if is_intact else None
+
+
+def digests_of_copies(store: Path) -> dict[str, str]:
+    """Return the SHA-256 of the stripped copy of each linear head that a site keeps, by that of the original."""
+    found = {}
+    for receipt in list_models(store).models:
+        with suppress(OSError, RefusedError):
+            model = TensorFile(store / receipt.plan_digest / MODEL)
+            if has_solver(model.layout.offsets):
+                copy = stripped_head(model.tensors())
+                found[receipt.model.sha256] = digest_tensors(copy, header_of_copy(copy, receipt.model.sha256))
+    return found
