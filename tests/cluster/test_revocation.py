@@ -124,7 +124,12 @@ class Aggregator:
 
 
 @pytest.fixture
-def aggregator(federation, tmp_path, monkeypatch):
+def spec():
+    return {"rounds": {"count": 3, "quorum": 1}}
+
+
+@pytest.fixture
+def aggregator(federation, spec, tmp_path, monkeypatch):
     """A job "brain" of two sites whose aggregator runs, and the hub's operator is connected to it."""
     relay = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay)
     relay.daemon_threads, relay.target = True, ("127.0.0.1", free_ports(1)[0])
@@ -136,7 +141,7 @@ def aggregator(federation, tmp_path, monkeypatch):
     federation.start_hub()
     for site in federation.sites:
         federation.heartbeat(site)
-    federation.submit("brain", federation.sites, rounds={"count": 3, "quorum": 1})
+    federation.submit("brain", federation.sites, **spec)
     federation.wait_for_aggregator("brain")
     made = Aggregator(federation, tmp_path / "aggregator", relay.target[1])
     made.start()
