@@ -132,7 +132,7 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
 
     `cases` are images with all channels, or lists of one file for each channel.
     """
-    crop, *scaling = ({"_target_": name, **options} for name, options in preprocessing(plan))
+    crop, *scaling = (_transform(name, options) for name, options in preprocessing(plan))
     is_2d = len(plan.training.patch) == 2
     cropping = [crop] if is_2d else [_TO_RAS, crop]
     return {
@@ -177,6 +177,14 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
         },
         "run": ["$@weights", "$@evaluator.run()"],
     }
+
+
+def _transform(name: str, options: dict[str, Any]) -> dict[str, Any]:
+    if name != "Spacingd":
+        return {"_target_": name, **options}
+    # Spacingd of MONAI 1.6.1 fails on MONAI Label's key image_path, which it takes for a NIfTI file's metadata.
+    spacing = {"_target_": "Spacing", "pixdim": options["pixdim"], "mode": options["mode"][0]}
+    return {"_target_": "Lambdad", "keys": options["keys"], "func": spacing}
 
 
 def _loading(plan: Plan) -> list[dict[str, Any]]:

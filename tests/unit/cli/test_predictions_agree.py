@@ -45,7 +45,7 @@ def as_monai_deploy(bundle, file):
     config.get_parsed_content("weights")
     before, after = (config.get_parsed_content(name) for name in ("preprocessing", "postprocessing"))
     before.transforms, after.transforms = before.transforms[1:], after.transforms[:-1]  # LoadImaged and SaveImaged
-    prepared = before({"image": LoadImage()(file)})
+    prepared = before({"image": LoadImage()(file), "image_path": str(file)})  # MONAI Label adds this key
     others = {name: each[None] for name, each in prepared.items() if name != "image" and torch.is_tensor(each)}
     network = config.get_parsed_content("network").eval()
     with torch.no_grad():
@@ -162,7 +162,7 @@ def test_single_slices_in_any_plane(shape, grid, tmp_path):
 def test_a_network_with_deep_supervision(tmp_path):
     stages = {"filters": [8] * 3, "kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2, 2]}
     network = Network(name="DynUNet", args=stages | {"deep_supervision": True})
-    plan = models.organ_plan(values=models.VALUES, activation="softmax")
+    plan = models.organ_plan(values=models.VALUES, activation="softmax", spacing=[1.8, 1.3, 1.6])
     plan = plan.model_copy(update={"model": Model(network=network)})
     run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
     scan = tmp_path / "scan.nii.gz"
