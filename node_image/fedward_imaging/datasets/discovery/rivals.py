@@ -61,7 +61,7 @@ def other_channels(folder: Folder) -> list[OfferedDescription]:
     if not drawn or len(folder.channels) < 2 or all(map(is_modality, folder.channels)):
         return []
     sample = tuple(path for case in evenly(drawn, _SAMPLE) for path in case.files)
-    meanings = {f'only the scans "{name}"': (name,) for name in folder.channels}
+    meanings: dict[str, Sequence[str]] = {f'only the scans "{name}"': (name,) for name in folder.channels}
     meanings["all scans as channels"] = folder.channels
     unlabelled = len(folder.cases) - len(drawn)
     return [
