@@ -63,6 +63,7 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     assert "see case100 in" in terminal
     assert "case100" not in (out / "result.json").read_text()
     assert "case100" not in (out / "report.html").read_text()
+    assert 'href="run/trainers/north/labels.html"' in (out / "report.html").read_text()
 
     rows = list(csv.DictReader((out / "run/trainers/north/cases.csv").read_text("utf-8-sig").splitlines()))
     assert sorted(row["case"] for row in rows) == [f"case{number}" for number in range(100, 130) if number != 101]

@@ -283,6 +283,7 @@ class _Run:
         if report:
             from fedward_cli.report import write_report
 
+            extras.write_label_pages(self.folder, plan)  # the report links only to pages that exist
             await asyncio.to_thread(write_report, self.folder.out)
 
     async def _federate(self, afterwards: AsyncExitStack) -> Result:
