@@ -49,7 +49,7 @@ class _StudyError(Exception):
     """One study cannot be downloaded; the import goes on with the others."""
 
 
-class _WithoutCredentials(requests.adapters.HTTPAdapter):
+class _WithoutCredentials(requests.adapters.HTTPAdapter):  # type: ignore[misc]
     """Refuses to send credentials unencrypted. After a redirect, requests adds the password of ~/.netrc again."""
 
     def send(self, request: requests.PreparedRequest, *arguments: Any, **options: Any) -> requests.Response:
