@@ -49,6 +49,7 @@ nav:
           - Keep trainers isolated: how-to/network-policies.md
           - Argo CD and Flux: how-to/gitops.md
           - Operate a site: how-to/operate-a-site.md
+          - Back up and restore a site: how-to/back-up-a-site.md
           - Use a model at the hospital: how-to/models.md
       - Data-protection officers:
           - Choose a privacy policy: how-to/choose-a-policy.md

@@ -10,7 +10,8 @@ ROOT = Path(__file__).resolve().parents[1]
 
 
 def text(page):
-    return (ROOT / "docs/tutorials" / page).read_text(encoding="utf-8")
+    """Return a tutorial, or another page by its path below `docs`."""
+    return (ROOT / "docs" / (page if "/" in page else f"tutorials/{page}")).read_text(encoding="utf-8")
 
 
 def commands(page):

@@ -113,6 +113,8 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
             continue
         is_error = each["status"] != "Unknown" and each["type"] not in _ONLY_WARNINGS
         message = each.get("message") or f"{each['type']} is {each['status']}"
+        if subject == "deployment fedward-gateway":
+            message += f" If its pod runs, fedward audit status{where} says why it is not ready."
         yield ObjectProblem(Level.ERROR if is_error else Level.WARNING, subject, each["reason"], message, command)
     for site in sites:
         message = site.get("message") or site["state"]

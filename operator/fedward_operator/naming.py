@@ -34,6 +34,8 @@ The API server lets users write only their own name (sitejobs-approvals.yaml).
 DECLINER = "fedward.io/declined-by"
 DECLINE_REASON = "fedward.io/decline-reason"
 """The annotation with the reason why a person declined a SiteJob. The hub receives it, but not the person's name."""
+DECLINED_BEFORE = "fedward.io/declined-before"
+"""On a hospital's SiteJob: the hub's copy was declined when this one was created, as after a restore of the site."""
 LABEL_INITIAL_JOB = "fedward.io/initial-job"
 """On SiteJobs: the job whose model this one continues. Sites of 0.2 could not store it in the spec."""
 

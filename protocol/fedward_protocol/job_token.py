@@ -136,6 +136,8 @@ class JobToken(Frozen):
     """The other datasets whose privacy losses count towards these budgets."""
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
     """The fewest cases that a metric, count or update must be based on to leave the site."""
+    hides_training_cases: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether a job without secure aggregation must withhold the number of training cases, as one with it does."""
     evaluation: EvaluationLimits | None = Field(None, exclude_if=lambda value: value is None)
     exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
     """The measures of the trainer's throughput that the gateway may send to the hub."""

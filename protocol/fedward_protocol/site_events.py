@@ -15,8 +15,12 @@ from fedward_protocol.wire import federation_pb2 as pb
 _PURPOSE = b"fedward site event 1\n"
 """Signed along with an event, so that it cannot pass as a job token."""
 
+COHORT_KEY_ID = "cohort-key-id"
+RESTORED = "restored"
+"""Files that the operator publishes beside its public key: the id of the key of pseudonyms, and a mark of a restore."""
+
 EventName = Literal[
-    "approved", "declined", "withdrawn", "decline_lifted", "rejected", "statistics", "erased", "retention"
+    "approved", "declined", "withdrawn", "decline_lifted", "rejected", "statistics", "erased", "retention", "policy"
 ]
 
 

@@ -8,9 +8,11 @@ import itertools
 import sys
 
 import pytest
+from hack.federation import gateway
 from hack.federation.commands import COMMAND_MODULES, run_kubectl
 from hack.federation.operators import OPERATOR_MODULES, POLICY, Federation, install_crds, jobs
 from hack.kube.build import MISSING, binaries
+from hack.kube.control_plane import free_ports
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 
@@ -74,6 +76,23 @@ def running(federation):
     federation.wait_for_aggregator("brain")
     wait_until("a trainer", lambda: jobs(federation.hospital, north))
     return federation, north, hub, site
+
+
+@pytest.fixture
+def start_gateway(federation):
+    """Start the real gateway of a hospital's namespace, with its mounts in a folder; return its probes' address."""
+    processes = []
+
+    def start(namespace, folder, port):
+        gateway.mount_keys(federation.hospital, namespace, folder)
+        probes = f"127.0.0.1:{free_ports(1)[0]}"
+        processes.append(gateway.start_gateway(folder, f"127.0.0.1:{port}", probes))
+        return probes
+
+    yield start
+    for process in processes:
+        process.kill()
+        process.wait()
 
 
 @pytest.fixture

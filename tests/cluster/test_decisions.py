@@ -1,7 +1,6 @@
 """A hospital reviews, declines, approves and withdraws a job, and its real gateway records that."""
 
-import subprocess
-import sys
+import zlib
 
 import pytest
 from hack.federation.commands import fedward, run_kubectl
@@ -17,26 +16,6 @@ pytestmark = pytest.mark.cluster
 STUDY = {"title": "Gliomas", "purpose": "To outline tumours.", "contact": "the study office", "ethics": "EK 12/26"}
 
 
-@pytest.fixture
-def start_gateway(federation, tmp_path):
-    processes = []
-
-    def start(site, port):
-        (tmp_path / "tls").mkdir()
-        for name, content in read_secret(federation.hospital, site, "fedward-gateway-tls").items():
-            (tmp_path / "tls" / name).write_bytes(content)
-        key = federation.hospital.request("GET", f"/api/v1/namespaces/{site}/configmaps/fedward-operator-key")
-        (tmp_path / "operator.pub").write_text(key["data"]["operator.pub"])
-        options = ["--state=state", "--audit=audit", "--tls=tls", "--operator-key=operator.pub"]
-        options += [f"--listen=127.0.0.1:{port}", f"--metrics=127.0.0.1:{free_ports(1)[0]}"]
-        processes.append(subprocess.Popen([sys.executable, "-m", "fedward_node.gateway", *options], cwd=tmp_path))
-
-    yield start
-    for process in processes:
-        process.kill()
-        process.wait()
-
-
 def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gateway, tmp_path):
     terms = {"approval": "manual", "namespaces": [federation.namespace], "until": "2999-12-31"}
     storage = {"stateVolume": {"size": "1Gi"}, "retentionDays": 30}
@@ -44,7 +23,7 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
     hospital = federation.hospital
     (port,) = free_ports(1)
     federation.start_hub()
-    federation.start_site(north, more=[f"--audit-log=127.0.0.1:{port}"])
+    operator = federation.start_site(north, more=[f"--audit-log=127.0.0.1:{port}"])
     federation.submit("brain", [north], study=STUDY)
     federation.wait_for_site(reason="ApprovalPending")
     grant(hospital, APPROVER, "ann", north, 1)
@@ -66,7 +45,6 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
     )
     assert '"ann"' not in str(federation.get("brain")).replace("'", '"')
 
-    start_gateway(north, port)  # the refusal has waited for it
     assert "EK 12/26" in as_ann("approve", "--yes")
     wait_until("a trainer", lambda: jobs(hospital, north))
     claims = f"/api/v1/namespaces/{north}/persistentvolumeclaims?labelSelector=fedward.io/site-job"
@@ -77,9 +55,19 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
         ]
 
     wait_until("its claim", kept_claims)
+    federation.change_policy(north, concurrency=2)
     assert "Withdrew" in as_ann("decline")
     wait_until("no trainer", lambda: jobs(hospital, north), is_it=lambda left: not left)
     assert not kept_claims()
+
+    def backlog():
+        packed = read_secret(hospital, north, "fedward-audit-backlog").get("events")
+        return packed and b"erased" in zlib.decompress(packed)
+
+    wait_until("all of this waits for the gateway", backlog)
+    operator.kill()
+    federation.restart(operator)
+    start_gateway(north, tmp_path, port)
 
     def decisions():
         return [
@@ -94,3 +82,21 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
 
     assert wait_until("the erasure is recorded", lambda: recorded("erased", "cause")) == ["decline"]
     assert recorded("retention", "days") == [30]
+    assert [each[0]["spec"]["concurrency"] for each in recorded("policy", "policies")] == [4, 2]
+
+
+def test_own_code_needs_a_new_approval_once_another_network_policy_is_accepted(federation):
+    north = federation.invite("north", POLICY | {"approval": "manual", "allowedImages": ["example.org/own:*"]})
+    federation.start_hub()
+    operator = federation.start_site(north)
+    federation.submit("brain", [north], image="example.org/own:1")
+    federation.approve("brain", north)
+    wait_until("a trainer", lambda: jobs(federation.hospital, north))
+
+    operator.stop()
+    federation.restart(operator, more=["--accept-network-policy=allow-dns@0123456789abcdef"])
+
+    wait_until("no trainer", lambda: not jobs(federation.hospital, north))
+    federation.wait_for_site(reason="ApprovalPending")
+    federation.approve("brain", north)
+    federation.wait_for_site(state="Training")

@@ -54,6 +54,7 @@ def test_an_uninstalled_hospital_keeps_its_records_policy_and_data(federation):
     assert "sitepolicy.fedward.io/south" in kept
     secrets = {each for each in kept if each.startswith("secret/")}
     # Kept so that a reinstalled site has the same identity, and can read its cohorts.
+    secrets.discard("secret/fedward-audit-backlog")  # exists once an event has had to wait for the gateway
     assert secrets == {"secret/fedward-cohort-key"} | {
         f"secret/{name}"
         for name in ("fedward-gateway-tls", "fedward-hub-access", "fedward-site-request", "fedward-site-signing")

@@ -116,6 +116,17 @@ tests:
     - {value: 1, labels: '{alertname="FedwardLedgerBehind",site="old-state"}'}
     - {value: 1, labels: '{alertname="FedwardLedgerBehind",site="old-state-and-log"}'}
 
+- name: a closed gateway, but not one that pauses for an archive
+  interval: 1m
+  input_series:
+  - {series: 'fedward_gateway_closed{site="damaged"}', values: 1x20}
+  - {series: 'fedward_gateway_closed{site="archiving"}', values: 0x17 1x2}
+  promql_expr_test:
+  - expr: count by (alertname, site) (ALERTS{alertname="FedwardGatewayClosed",alertstate="firing"})
+    eval_time: 20m
+    exp_samples:
+    - {value: 1, labels: '{alertname="FedwardGatewayClosed",site="damaged"}'}
+
 - name: the policy's budgets count, and those of the gateway only without them
   interval: 1m
   input_series:

@@ -118,6 +118,15 @@ groups:
       description: The gateway's state was lost or restored from a backup. The spent budget that it reports may be too low.
       runbook_url: docs/reference/alerts.md#fedwardledgerbehind
 
+  - alert: FedwardGatewayClosed
+    expr: max by (site) (fedward_gateway_closed) == 1
+    for: 10m
+    labels: {severity: critical}
+    annotations:
+      summary: The gateway sends nothing until a person acts
+      description: Its audit log is damaged, full or missing, or the site was restored. fedward audit status names the cause and the remedy.
+      runbook_url: docs/reference/alerts.md#fedwardgatewayclosed
+
   - alert: FedwardSiteCertificateExpiring
     expr: fedward_operator_membership_not_after_timestamp_seconds - time() < 7 * 86400
     for: 10m

@@ -49,7 +49,10 @@ def copy_log(namespace: str | None, out: Path) -> None:
         ClusterError: there is no gateway, or the copy broke.
     """
     try:
-        with piped(_python(namespace, "-c", _SEND_LOG)) as stream, tarfile.open(fileobj=stream, mode="r|") as tar:
+        with (
+            piped(python_in_gateway(namespace, "-c", _SEND_LOG)) as stream,
+            tarfile.open(fileobj=stream, mode="r|") as tar,
+        ):
             for member in tar:
                 if (content := tar.extractfile(member)) is not None:
                     (out / Path(member.name).name).write_bytes(content.read())
@@ -83,7 +86,7 @@ def ask(namespace: str | None, *question: str, given: str | None = None) -> Any:
     Raises:
         ClusterError: there is no gateway, or it is of an earlier release.
     """
-    verb, *arguments = _python(namespace, "-m", "fedward_node.gateway.records", "/state", *question)
+    verb, *arguments = python_in_gateway(namespace, "-m", "fedward_node.gateway.records", "/state", *question)
     try:
         return json.loads(kubectl([verb, *(["--stdin"] if given else []), *arguments], given))
     except ClusterError as error:
@@ -94,7 +97,8 @@ def ask(namespace: str | None, *question: str, given: str | None = None) -> Any:
         raise
 
 
-def _python(namespace: str | None, *arguments: str) -> list[str]:
+def python_in_gateway(namespace: str | None, *arguments: str) -> list[str]:
+    """Return kubectl's arguments that run Python in the gateway's pod."""
     pod = find_gateway(namespace)
     if pod is None:
         where = f"the namespace {namespace}" if namespace else "kubectl's default namespace"

@@ -7,7 +7,7 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager, suppress
 from tempfile import TemporaryFile
 from typing import IO, Any, Protocol
 
@@ -98,15 +98,35 @@ def piped(arguments: Sequence[str]) -> Iterator[IO[bytes]]:
     Raises:
         ClusterError: kubectl failed. This replaces any exception that the failure caused in the `with` block.
     """
-    with ExitStack() as stack:
-        stderr = stack.enter_context(TemporaryFile())
+    with _started(arguments, None) as process:
+        assert process.stdout is not None
+        yield process.stdout
+
+
+@contextmanager
+def connected(arguments: Sequence[str]) -> Iterator[tuple[IO[bytes], IO[bytes]]]:
+    """Run kubectl, and give its standard input and output. It fails as `piped` does."""
+    with _started(arguments, subprocess.PIPE) as process:
+        assert process.stdin is not None
+        assert process.stdout is not None
+        yield process.stdin, process.stdout
+
+
+@contextmanager
+def _started(arguments: Sequence[str], stdin: int | None) -> Iterator[subprocess.Popen[bytes]]:
+    with TemporaryFile() as stderr:
         try:
-            process = stack.enter_context(subprocess.Popen(command(arguments), stdout=subprocess.PIPE, stderr=stderr))  # noqa: S603
+            process = subprocess.Popen(command(arguments), stdin=stdin, stdout=subprocess.PIPE, stderr=stderr)  # noqa: S603
         except FileNotFoundError as error:
             raise _absent() from error
         assert process.stdout is not None
         try:
-            yield process.stdout
+            try:
+                yield process
+            finally:
+                if process.stdin is not None:
+                    with suppress(BrokenPipeError):
+                        process.stdin.close()
             # tarfile stops before the padding, and kubectl fails if it cannot write that.
             process.stdout.read()
         finally:

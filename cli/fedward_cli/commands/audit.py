@@ -1,7 +1,8 @@
-"""The commands `fedward audit verify`, `export` and `patient`."""
+"""The commands `fedward audit verify`, `export`, `status`, `archive`, `settle` and `patient`."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -16,6 +17,7 @@ Namespace = Annotated[
     str | None, typer.Option("--namespace", "-n", help="Namespace of the site; kubectl's default if left out.")
 ]
 Head = Annotated[str | None, typer.Option(help="Hash of the last entry that you know, to detect a cut end.")]
+Why = Annotated[str, typer.Option(help="Why you do this. The audit log records it with your name.")]
 
 
 def register(app: typer.Typer) -> None:
@@ -72,6 +74,77 @@ def export(
         typer.echo(f"NOT intact after {verdict.records} records: {verdict.broken}", err=True)
         raise typer.Exit(FAILED)
     typer.echo(f"intact, {verdict.records} records, head {verdict.head}\nwrote {out / PAGE}")
+
+
+@audit.command()
+def status(namespace: Namespace = None) -> None:
+    """Show whether the audit log or a restore keeps the gateway from sending anything, and what to do about it."""
+    from fedward_cli.cluster import maintenance
+
+    _show_problems(maintenance.status(namespace).problems)
+
+
+@audit.command()
+def archive(
+    out: Annotated[Path, typer.Option(metavar="DIR", help="A new folder for the log and its summary.")],
+    reason: Why,
+    namespace: Namespace = None,
+) -> None:
+    """Move a hospital's audit log off its volume, also a damaged or full one, and begin a new chain.
+
+    The new chain's first record names you, the reason and the archived log. Keep the folder: it is the only copy.
+    """
+    from fedward_cli.cluster import maintenance
+    from fedward_cli.study.audit_summary import describe_site_event, write_summary
+    from fedward_node.gateway.audit import verify
+
+    outcome = maintenance.archive(namespace, out, reason)
+    write_summary(out, verify(out), out)
+    typer.echo(f"{describe_site_event('genesis', outcome.recorded)}\nKeep {out}: the site has no other copy of it.")
+    _show_problems(outcome.problems)
+
+
+@audit.command()
+def settle(
+    reason: Why,
+    namespace: Namespace = None,
+    copies: Annotated[
+        list[Path] | None,
+        typer.Option("--from", metavar="DIR", help="An export or an archive of the site's log. Repeatable."),
+    ] = None,
+    renamed: Annotated[
+        list[str] | None,
+        typer.Option(metavar="OLD=NEW", help="Move what a data set has spent to its new name. Repeatable."),
+    ] = None,
+    retired: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="A removed data set whose patients are in no other one. Repeatable."),
+    ] = None,
+    accept_loss: Annotated[
+        bool, typer.Option("--accept-loss", help="Go on although a part of the log, or the cohort key, is lost.")
+    ] = False,
+) -> None:
+    """Charge the privacy ledger with all that the audit log records, and let a restored site send again."""
+    from fedward_cli.cluster import maintenance
+    from fedward_cli.study.audit_summary import describe_site_event
+
+    successors: dict[str, str | None] = dict.fromkeys(retired or ())
+    for pair in renamed or ():
+        old, _, new = pair.partition("=")
+        if not (old and new) or old in successors:
+            raise InputError(f"--renamed {pair}: write OLD=NEW, and name each data set once")
+        successors[old] = new
+    outcome = maintenance.settle(namespace, copies or (), successors, reason, accept_loss=accept_loss)
+    typer.echo(describe_site_event("settled", outcome.recorded))
+    _show_problems(outcome.problems)
+
+
+def _show_problems(problems: Sequence[str]) -> None:
+    if not problems:
+        typer.echo("The audit log is intact, and the privacy ledger has all that it records.")
+        return
+    typer.echo("\n".join(["The gateway holds results back:", *(f"- {each}" for each in problems)]), err=True)
+    raise typer.Exit(FAILED)
 
 
 @audit.command()

@@ -130,7 +130,7 @@ class Commands:
             name,
             *("-m", "fedward_node.gateway", "--state", str(folder.gateway(site)), "--audit", str(folder.audit(site))),
             *("--listen", addresses.gateways[site], "--metrics", addresses.metrics[name]),
-            *("--tls", str(folder.tls(site)), "--operator-key", str(folder.operator_key)),
+            *("--tls", str(folder.tls(site)), "--operator-key", str(folder.operator_key), "--local"),
         )
 
     def trainer(self, site: str, data: Path) -> Command:

@@ -9,8 +9,8 @@ from tempfile import TemporaryDirectory
 
 from fedward_cli.cluster.gateway import copy_log
 from fedward_cli.errors import InputError
-from fedward_cli.study.audit_summary import write_summary
-from fedward_node.gateway.audit import Verdict, verify
+from fedward_cli.study.audit_summary import describe_site_event, write_summary
+from fedward_node.gateway.audit import Verdict, read_genesis, verify
 
 
 def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdict:
@@ -21,7 +21,7 @@ def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdic
     A log that is not intact is exported too, as evidence, but it never replaces an earlier export.
 
     Raises:
-        InputError, ClusterError: there is no log.
+        InputError, ClusterError: there is no log, or `out` has one that was archived since.
     """
     with TemporaryDirectory(prefix="fedward-") as name:
         copy = Path(name)
@@ -35,6 +35,8 @@ def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdic
         verdict = verify(copy, head)
         if verdict.is_intact and earlier.records:
             verdict = verify(copy, earlier.head)
+            if verdict.broken:
+                _refuse_next_chain(copy, out, earlier.head)
         if verdict.broken:
             verdict = replace(verdict, broken=verdict.broken.replace(f"{copy}/", ""))
         if verdict.broken and earlier.records:
@@ -45,6 +47,17 @@ def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdic
         _copy_files(copy, out)
         write_summary(copy, verdict, out)
     return verdict
+
+
+def _refuse_next_chain(log: Path, out: Path, head: str) -> None:
+    """Raise an InputError if the log says that the one in `out` was archived."""
+    genesis, earlier = read_genesis(log), read_genesis(out)
+    if genesis and earlier and genesis.follows and genesis.follows["chain"] == earlier.chain:
+        raise InputError(
+            f"--out {out}: has an earlier chain of the log, so use another folder. "
+            f"{genesis.time[:10]}: {describe_site_event('genesis', genesis.facts)} "
+            f"Check that nothing of your export is missing there with: fedward audit verify ARCHIVE --head {head}"
+        )
 
 
 def _copy_files(source: Path, target: Path) -> None:

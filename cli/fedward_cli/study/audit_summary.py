@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import json
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import astuple, dataclass, field, fields
 from pathlib import Path
 from typing import Any
@@ -88,6 +89,10 @@ class Summary:
 
     def __init__(self, records: Iterable[Facts]) -> None:
         self.site = ""
+        self.history: list[tuple[str, str]] = []
+        """The times and sentences of what concerns no single job."""
+        self.follows_archive = False
+        self._policy: Facts | None = None
         self._jobs: dict[str, Job] = {}
         self._periods: dict[tuple[str, str, str], Period] = {}
         self._updates: set[tuple[str, int, str]] = set()
@@ -107,8 +112,17 @@ class Summary:
 
     def _add(self, time: str, event: str, facts: Facts) -> None:
         self.site = self.site or facts.get("site", "")
+        if event == "genesis" and "follows" in facts:
+            self.follows_archive = True
+            self._unbounded.update(facts["unbounded"])
+            self._deltas = {dataset: {"": delta} for dataset, delta in facts["spent_delta"].items()}
         if event == "statistics":
             self._period(time, facts).statistics += 1
+        if event == "policy":
+            self.history.append((time, _describe_policy(self._policy, facts)))
+            self._policy = facts
+        elif text := describe_site_event(event, facts):
+            self.history.append((time, text))
         if "job" not in facts:
             return
         job = self._jobs.setdefault(_uid(facts), Job(facts["job"], facts.get("dataset", "")))
@@ -165,11 +179,57 @@ def write_summary(log: Path, verdict: Verdict, out: Path) -> Summary:
     write_file(out / PAGE, render("audit.html", summary=summary, verdict=verdict, plain=plain, size=decimal))
     releases = [[each.name for each in fields(Period)], *map(astuple, summary.periods)]
     events = [(time, job.name, job.dataset, plain(text)) for job in summary.jobs for time, text in job.history]
+    events += [(time, "", "", plain(text)) for time, text in summary.history]
     events.sort(key=lambda row: row[0])
     # The byte order mark makes Excel read UTF-8.
     write_file(out / RELEASES, csv_text(releases).encode("utf-8-sig"))
     write_file(out / EVENTS, csv_text([("time", "job", "dataset", "event"), *events]).encode("utf-8-sig"))
     return summary
+
+
+def describe_site_event(event: str, facts: Facts) -> str | None:
+    """Return the sentences for the beginning of a new chain or for a settlement; None for any other record."""
+    if event == "genesis" and (follows := facts.get("follows")):
+        state = f"NOT intact after them: {follows['broken']}" if follows["broken"] else "intact"
+        parts = [f"{facts['by']} archived the log and began a new chain: {facts['reason']}"]
+        parts.append(f"The archive has {follows['records']} records up to the head {follows['head']}, and is {state}")
+    elif event == "settled":
+        parts = [f"{facts['by']} settled the privacy ledger: {facts['reason']}"]
+        if facts["restored_records"]:
+            parts.append(f"{facts['restored_records']} records were put back from an export")
+        parts += [f"The data set {old} is now {new}" for old, new in facts["renamed"].items()]
+        parts += [f"The patients of {name} are in no other data set" for name in facts["retired"]]
+        parts += [f"Accepted as lost: {each}" for each in facts["lost"]]
+    else:
+        return None
+    parts += [f"Rounds charged to {dataset} from the log: {count}" for dataset, count in facts["charged"].items()]
+    return ". ".join(parts) + "."
+
+
+def _describe_policy(before: Facts | None, facts: Facts) -> str:
+    old, new = (dict(_policy_fields(each)) if each else {} for each in (before, facts))
+    changes = [f"{name} = {value}" for name, value in new.items() if old.get(name) != value]
+    changes += [f"{name} removed" for name in old if name not in new]
+    if not facts["policies"]:
+        return "The site has no policy."
+    return f"{'The policy changed' if before else 'The policy is'}: {'; '.join(changes) or 'it was written again'}."
+
+
+def _policy_fields(facts: Facts) -> Iterator[tuple[str, str]]:
+    if accepted := facts["accepted_network_policies"]:
+        yield "networkPolicy.accepted", ", ".join(accepted)
+    for policy in facts["policies"]:
+        yield from _fields(f"{policy['name']}." if len(facts["policies"]) > 1 else "", policy["spec"])
+
+
+def _fields(prefix: str, document: Facts) -> Iterator[tuple[str, str]]:
+    for name, value in document.items():
+        if name == "datasets" and isinstance(value, list):
+            yield from _fields(f"{prefix}{name}.", {each["name"]: each for each in value})
+        elif isinstance(value, dict):
+            yield from _fields(f"{prefix}{name}.", value)
+        else:
+            yield prefix + name, json.dumps(value)
 
 
 def _rated(epsilon: float, delta: float | None) -> str:

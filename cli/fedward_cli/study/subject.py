@@ -163,6 +163,8 @@ def _state(found: Object, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> str
     job = view_site_job(found)
     if job.decliner:
         return f"declined by {job.decliner}" + (f": {job.decline_reason}" if job.decline_reason else "")
+    if find_refusal(job):
+        return "declined before your site was restored"
     if job.approver and job.approved == approval_digest(spec):
         return f"approved by {job.approver}"
     if admitted.get("reason") == reasons.APPROVAL_PENDING:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from threading import Lock
+from time import monotonic, sleep
 from types import MappingProxyType, TracebackType
 from typing import Any, Self
 
@@ -34,6 +35,7 @@ NO_RECORD = "0" * 64
 """`previous` of the first record."""
 MAX_LINE = 1 << 20
 
+_WRITER_STOPS_WITHIN_S = 60.0
 _SEAL = re.compile(rb',"seal":"([0-9a-f]{64})"\}\n')
 _SEAL_NBYTES = 76
 _FILE_NAME = re.compile(r"\d{4}-\d{2}-\d{2}\.jsonl")
@@ -136,6 +138,77 @@ def read_records(folder: Path) -> Iterator[dict[str, Any]]:
             yield json.loads(line)
 
 
+def sealed_records(folder: Path) -> Iterator[dict[str, Any]]:
+    """Yield every record whose own seal matches, also those after a damaged one."""
+    for path in sorted(folder.glob("*.jsonl")):
+        with path.open("rb") as file:
+            while line := file.readline(MAX_LINE + 1):
+                with contextlib.suppress(ValueError):
+                    yield read_record(line)
+
+
+@dataclass(frozen=True, slots=True)
+class Genesis:
+    """A log's first record. Its SHA-256, `chain`, identifies the log."""
+
+    chain: str
+    time: str
+    facts: Mapping[str, Any]
+
+    @property
+    def follows(self) -> Mapping[str, Any] | None:
+        """The description of the log that was archived when this one began."""
+        return self.facts.get("follows")
+
+    def belongs_to(self, known: str | None) -> bool:
+        """Return whether a ledger that has noted the chain `known`, or none yet, was kept with this log."""
+        return self.follows is None if known is None else known == self.chain
+
+
+def read_genesis(folder: Path) -> Genesis | None:
+    """Return a log's first record; None if it is missing or damaged."""
+    with contextlib.suppress(ValueError):
+        for _, _, line in _lines(folder):
+            found = Verdict()
+            found.add(line)
+            record = json.loads(line)
+            return Genesis(found.head, record["time"], record["facts"])
+    return None
+
+
+def find_damage(folder: Path) -> str | None:
+    """Return why `AuditLog` could not continue a log. Unlike `verify`, this accepts no log, and a torn last line."""
+    found, last = Verdict(), max(folder.glob("*.jsonl"), default=None)
+    place = ""
+    try:
+        for path, number, line in _lines(folder):
+            place = f"{path}:{number}: "
+            if not (path == last and _is_torn(line)):
+                found.add(line)
+    except ValueError as error:
+        return f"{place}{error}"
+    return None
+
+
+def _is_torn(line: bytes) -> bool:
+    return not line.endswith(b"\n") and len(line) <= MAX_LINE
+
+
+def wait_for_writer(folder: Path) -> None:
+    """Wait until no process has the log open.
+
+    Raises:
+        OSError: one still has after a minute.
+    """
+    gives_up_at = monotonic() + _WRITER_STOPS_WITHIN_S
+    with contextlib.suppress(FileNotFoundError), (folder / ".lock").open("r+b") as lock:
+        while monotonic() < gives_up_at:
+            with contextlib.suppress(BlockingIOError):
+                return fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            sleep(0.05)
+        raise OSError("the gateway does not close its audit log; restart it, and run the command again")
+
+
 def verify(folder: Path, head: str | None = None) -> Verdict:
     """Check a log from its first record to its last.
 
@@ -173,6 +246,7 @@ class AuditLog:
         folder: the folder of the log's files.
         origin: facts that identify the writer; recorded at each start.
         now: the clock.
+        is_start: whether to record a start in a log that exists.
 
     Raises:
         RefusedError: AUDIT_FAILED; another process has the log, it is not intact, or the disk fails.
@@ -183,6 +257,8 @@ class AuditLog:
         folder: Path,
         origin: Mapping[str, JsonValue] = _NO_FACTS,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
+        *,
+        is_start: bool = True,
     ) -> None:
         self._folder, self._now = folder, now
         self._mutex = Lock()
@@ -199,7 +275,8 @@ class AuditLog:
                 except BlockingIOError:
                     raise OSError(f"another process writes to {folder}") from None
                 discarded = self._recover()
-            self.append("started" if self._chain.records else GENESIS, origin)
+            if is_start or not self._chain.records:
+                self.append("started" if self._chain.records else GENESIS, origin)
             if discarded:
                 self.append("recovered", discarded)
         except BaseException:
@@ -216,9 +293,10 @@ class AuditLog:
 
     def close(self) -> None:
         """Release the lock, so that another process can open the log."""
-        if self._lock_file >= 0:
-            os.close(self._lock_file)
-            self._lock_file = -1
+        with self._mutex:
+            if self._lock_file >= 0:
+                os.close(self._lock_file)
+                self._lock_file = -1
 
     @property
     def head(self) -> str:
@@ -270,7 +348,7 @@ class AuditLog:
         for path, number, line in _lines(self._folder):
             if path != self._path:
                 self._path, self._size = path, 0
-            if path == last and not line.endswith(b"\n") and len(line) <= MAX_LINE:
+            if path == last and _is_torn(line):
                 return {"file": path.name, "discarded": line.decode(errors="replace")[:1000], "nbytes": len(line)}
             try:
                 self._chain.add(line)

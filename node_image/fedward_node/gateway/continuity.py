@@ -1,39 +1,133 @@
-"""Notice a privacy ledger that was lost or restored from a backup, so that its spent budget is too low."""
+"""Notice a restore or a loss, after which the privacy ledger may show too little as spent.
+
+The ledger notes the chain of the audit log and the site's keys that it was used with. Only `maintenance` changes them.
+"""
 
 from __future__ import annotations
 
+import hashlib
 import logging
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
-from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.accounting import Cost
+from fedward_node.gateway.audit import read_genesis
+from fedward_node.gateway.ledger import Ledger, Note, SentScores, SentUpdate
+from fedward_protocol.privacy.gaussian import gaussian_mu
+from fedward_protocol.site_events import COHORT_KEY_ID, RESTORED
 
-_SCORES = -1
-"""The placeholder round number under which a job's noisy scores are counted."""
+SETTLE = "fedward audit settle"
+ARCHIVE = "fedward audit archive"
+
+_ROUNDED_UP = 1 + 1e-6
+"""More than the error of `gaussian_mu`, so that a cost that is read back is never below the original."""
 
 _log = logging.getLogger(__name__)
 
 
-def count_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> int:
-    """Return how many rounds the audit log records as sent and the ledger lacks, and log them by data set.
+@dataclass(frozen=True, slots=True)
+class Installation:
+    """What the site's operator publishes for its gateway.
 
-    An update is charged before it is recorded, so the ledger is never behind unless it was replaced.
+    Attributes:
+        operator_key: digest of the key that verifies job tokens. A rebuilt cluster has another.
+        cohort_key: id of the key of pseudonyms; None if the operator does not publish it.
+        is_restored: the operator found a key of pseudonyms when it first started.
     """
-    sent = set()
-    scored_jobs = ledger.scored_jobs()
+
+    operator_key: str
+    cohort_key: str | None
+    is_restored: bool
+
+    @classmethod
+    def read(cls, operator_key: Path) -> Installation:
+        """Read the operator's public key, and the files beside it."""
+        cohort_key = operator_key.with_name(COHORT_KEY_ID)
+        return cls(
+            operator_key=hashlib.sha256(operator_key.read_bytes()).hexdigest(),
+            cohort_key=cohort_key.read_text() if cohort_key.exists() else None,
+            is_restored=operator_key.with_name(RESTORED).exists(),
+        )
+
+    def has_other_cohort_key(self, ledger: Ledger) -> bool:
+        return self.cohort_key is not None and ledger.note(Note.COHORT_KEY) not in (None, self.cohort_key)
+
+
+def find_obstacles(ledger: Ledger, audit: Path, installation: Installation, uncharged: int) -> Iterator[str]:
+    """Yield what a person has to settle before anything leaves, each with its remedy."""
+    genesis, chain = read_genesis(audit), ledger.note(Note.CHAIN)
+    if chain is not None and not any(path.stat().st_size for path in audit.glob("*.jsonl")):
+        yield f"the audit log is missing; put an export back with {SETTLE} --from, or begin a new log with {ARCHIVE}"
+    elif genesis is not None and not genesis.belongs_to(chain):
+        yield f"the privacy ledger was not kept with this chain of the audit log; run {SETTLE} --from with the archives"
+    if uncharged:
+        yield f"the privacy ledger lacks {uncharged} rounds that the audit log records; charge them with {SETTLE}"
+    operator_key = ledger.note(Note.OPERATOR_KEY)
+    if operator_key != installation.operator_key and (operator_key is not None or installation.is_restored):
+        yield f"the site was restored or has a new signing key; run {SETTLE} --from with the newest export of its log"
+    if installation.has_other_cohort_key(ledger):
+        yield (
+            "the Secret fedward-cohort-key has another key than before, so no earlier cohort can be searched; "
+            f"restore the Secret and restart the operator, or run {SETTLE} --accept-loss"
+        )
+
+
+def note_origin(ledger: Ledger, audit: Path, installation: Installation) -> None:
+    """Note in the ledger that it belongs to this log and to these keys."""
+    genesis = read_genesis(audit)
+    ledger.set_note(Note.CHAIN, genesis.chain if genesis else None)
+    ledger.set_note(Note.OPERATOR_KEY, installation.operator_key)
+    if installation.cohort_key is not None:
+        ledger.set_note(Note.COHORT_KEY, installation.cohort_key)
+
+
+def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list[SentUpdate | SentScores]:
+    """Return what the audit log records as sent and the ledger lacks, in the order of the log.
+
+    A release is charged before it is recorded, so the ledger is never behind unless it was replaced.
+    """
+    known: set[tuple[object, ...]] = {*ledger.updates(), *ledger.scores()}
+    missing: list[SentUpdate | SentScores] = []
     for record in records:
         facts = record["facts"]
-        # Earlier records are of updates that were charged without their job and round.
-        if record["event"] == "update" and "reported_epsilon" in facts:
-            sent.add((facts["dataset"], facts["job_uid"], facts["round"]))
-        if "scores_epsilon" in facts and facts["job_uid"] not in scored_jobs:
-            sent.add((facts["dataset"], facts["job_uid"], _SCORES))
-    missing = Counter(dataset for dataset, _, _ in sent - ledger.rounds())
+        if record["event"] == "update":
+            update = (facts["job_uid"], facts["attempt"], facts["round"], facts["digest"])
+            if update not in known:
+                known.add(update)
+                loss = (facts.get("reported_epsilon") or 0.0, facts.get("reported_delta") or 0.0)
+                missing.append(SentUpdate(facts["dataset"], *update, _cost_of(facts), loss))
+        if "scores_epsilon" in facts:
+            scores = (facts["plan"], facts.get("split") == "test", facts["model"])
+            if scores not in known:
+                known.add(scores)
+                loss = (facts["scores_epsilon"], facts["scores_delta"])
+                missing.append(SentScores(facts["dataset"], facts["job_uid"], *scores, loss))
+    return missing
+
+
+def count_rounds(sent: Sequence[SentUpdate | SentScores]) -> Counter[str]:
+    """Count the rounds by data set. The noisy scores of a job count as one."""
+    rounds = {(each.dataset, each.job, each.round if isinstance(each, SentUpdate) else None) for each in sent}
+    return Counter(dataset for dataset, _, _ in rounds)
+
+
+def count_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> int:
+    """Return how many rounds the audit log records as sent and the ledger lacks, and log them by data set."""
+    missing = count_rounds(find_uncharged(ledger, records))
     for dataset, count in missing.items():
         _log.error(
-            "the privacy ledger lacks updates that the audit log records, so its spent budget is too low; "
-            "restore a newer ledger, or lower the policy's budget by what the audit log shows",
+            "the privacy ledger lacks updates that the audit log records, so its spent budget is too low",
             extra={"dataset": dataset, "rounds": count},
         )
     return missing.total()
+
+
+def _cost_of(update: Mapping[str, Any]) -> Cost | None:
+    """Return the cost that a record's ε and δ were computed from. Only Gaussian noise has a δ."""
+    epsilon, delta = update.get("epsilon") or 0.0, update.get("delta")
+    if delta:
+        return Cost(gaussian=(gaussian_mu(epsilon, delta) * _ROUNDED_UP) ** 2)
+    return Cost(pure=epsilon) if epsilon else None

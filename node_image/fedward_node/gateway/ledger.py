@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import math
 import sqlite3
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
@@ -58,7 +60,42 @@ CREATE TABLE IF NOT EXISTS scores (
 ) STRICT
 """
 """The table of released noisy scores. `epsilon` and `delta` cover all scores of the plan together."""
+_NOTES_SCHEMA = "CREATE TABLE IF NOT EXISTS notes (name TEXT PRIMARY KEY, value TEXT NOT NULL) STRICT"
 _LOCK_TIMEOUT_S = 30.0
+
+
+class Note(StrEnum):
+    """Facts that are stored in the ledger, so that a backup of it is never restored without them."""
+
+    CHAIN = "chain"
+    OPERATOR_KEY = "operator key"
+    COHORT_KEY = "cohort key"
+    DATASETS = "datasets"
+
+
+@dataclass(frozen=True, slots=True)
+class SentUpdate:
+    """An update that the audit log records. `loss` is the patients' (ε, δ) that the trainer reported."""
+
+    dataset: str
+    job: str
+    attempt: int
+    round: int
+    released: str
+    cost: Cost | None
+    loss: tuple[float, float]
+
+
+@dataclass(frozen=True, slots=True)
+class SentScores:
+    """Noisy scores that the audit log records. `loss` is the (ε, δ) of all scores of the plan."""
+
+    dataset: str
+    job: str
+    plan: str
+    is_test: bool
+    model: str
+    loss: tuple[float, float]
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +130,7 @@ class Ledger:
                 raise RefusedError(Reason.FILTER_FAILED, detail)
             if version == 1:
                 connection.execute("ALTER TABLE release RENAME TO release_1")
-            for schema in (_SCHEMA, _REPORTED_SCHEMA, _ANSWERS_SCHEMA, _SCORES_SCHEMA):
+            for schema in (_SCHEMA, _REPORTED_SCHEMA, _ANSWERS_SCHEMA, _SCORES_SCHEMA, _NOTES_SCHEMA):
                 connection.execute(schema)
             if version == 1:
                 copy_ledger(connection)
@@ -163,7 +200,7 @@ class Ledger:
             The spent ε of whole updates, as from `charge`, and of patients, as from `charge_reported`.
         """
         update = (token.job.uid, round_number, digest)
-        release = f"{token.job.uid}/{token.attempt}/{round_number}/{digest}/{released}"
+        release = _release_id(token.job.uid, token.attempt, round_number, digest, released)
         with self._transaction() as connection:
             reported = _charge_reported(connection, _Group.of(token), update, *loss, token.patient_budget)
             return _charge(connection, _Group.of(token), release, cost, token.budget), reported
@@ -190,11 +227,49 @@ class Ledger:
             query = "SELECT model, released FROM scores WHERE (plan, is_test) = (?, ?)"
             recorded: dict[str, bytes] = dict(connection.execute(query, (token.plan_digest, is_test)))
             if model in recorded or len(recorded) >= noise.releases(is_test=is_test):
-                return recorded.get(model)
+                return recorded.get(model) or None  # empty if only the audit log had them
             row = (token.dataset, token.job.uid, token.plan_digest, is_test, model, noise.epsilon, noise.delta, drawn)
             connection.execute("INSERT INTO scores VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
             _check_patient_budget(connection, _Group.of(token), token.patient_budget)
             return drawn
+
+    def charge_sent(self, sent: Iterable[SentUpdate | SentScores]) -> None:
+        """Record what has left already, whatever the budgets are."""
+        with self._transaction() as connection:
+            for each in sent:
+                if isinstance(each, SentScores):
+                    row = (each.dataset, each.job, each.plan, each.is_test, each.model, *each.loss, b"")
+                    connection.execute("INSERT OR IGNORE INTO scores VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
+                    continue
+                # The log has no digest of the trainer's update, so one that was filtered twice counts as two.
+                _insert_reported(connection, each.dataset, (each.job, each.round, each.released), *each.loss)
+                release = _release_id(each.job, each.attempt, each.round, each.released, each.released)
+                _insert_release(connection, each.dataset, release, each.cost)
+
+    def rename(self, dataset: str, successor: str) -> None:
+        """Add all that a data set has spent to another name."""
+        names = (dataset, successor)
+        with self._transaction() as connection:
+            connection.execute("UPDATE OR IGNORE release SET dataset = ?2 WHERE dataset = ?1", names)
+            connection.execute("UPDATE OR IGNORE reported SET dataset = ?2 WHERE dataset = ?1", names)
+            connection.execute("UPDATE scores SET dataset = ?2 WHERE dataset = ?1", names)
+            connection.execute(
+                "INSERT INTO answers SELECT ?2, total, squares FROM answers WHERE dataset = ?1 "
+                "ON CONFLICT DO UPDATE SET total = total + excluded.total, squares = squares + excluded.squares",
+                names,
+            )
+            connection.execute("DELETE FROM answers WHERE dataset = ?", (dataset,))
+
+    def note(self, name: Note) -> Any:
+        """Return a note's JSON value; None if there is none."""
+        with self._transaction() as connection:
+            row = connection.execute("SELECT value FROM notes WHERE name = ?", (name,)).fetchone()
+        return json.loads(row[0]) if row else None
+
+    def set_note(self, name: Note, value: object) -> None:
+        if value != self.note(name):
+            with self._transaction() as connection:
+                connection.execute("INSERT OR REPLACE INTO notes VALUES (?, ?)", (name, json.dumps(value)))
 
     def spent(self, dataset: str, delta: float = DEFAULT_DELTA, same_patients: Sequence[str] = ()) -> float | None:
         """Return the ε of all the data set's releases together; None if one of them had no guarantee."""
@@ -205,6 +280,11 @@ class Ledger:
         """Return a patient's ε over all jobs, from noisy scores and trainers' reports; 0 if there are neither."""
         with self._transaction() as connection:
             return _reported(connection, _Group(dataset, same_patients))[0]
+
+    def reported_delta(self, dataset: str) -> float:
+        """Return the δ that belongs to `reported`."""
+        with self._transaction() as connection:
+            return _reported(connection, _Group(dataset))[1]
 
     def has_unbounded_updates(self, dataset: str, same_patients: Sequence[str] = ()) -> bool:
         """Return whether an update left without a patient's ε, so that `reported` is no bound."""
@@ -217,15 +297,18 @@ class Ledger:
         with self._transaction() as connection:
             return [name for (name,) in connection.execute(query)]
 
-    def scored_jobs(self) -> set[str]:
-        """Return the jobs whose noisy scores were charged."""
+    def updates(self) -> set[tuple[str, int, int, str]]:
+        """Return job, attempt, round and the digest that left, of every charged update."""
         with self._transaction() as connection:
-            return {job for (job,) in connection.execute("SELECT job FROM scores")}
+            ids = [name.rsplit("/", 4) for (name,) in connection.execute("SELECT id FROM release")]
+        whole = (parts for parts in ids if len(parts) == 5)  # `charge` takes any id
+        return {(job, int(attempt), int(number), released) for job, attempt, number, _, released in whole}
 
-    def rounds(self) -> set[tuple[str, str, int]]:
-        """Return data set, job and round of every charged update."""
+    def scores(self) -> set[tuple[str, bool, str]]:
+        """Return the plan, whether it is the test, and the model, of all charged noisy scores."""
         with self._transaction() as connection:
-            return set(connection.execute("SELECT dataset, job, round FROM reported"))
+            rows = connection.execute("SELECT plan, is_test, model FROM scores")
+            return {(plan, bool(is_test), model) for plan, is_test, model in rows}
 
     def updates_of(self, token: JobToken, round_number: int) -> set[str]:
         """Return the digests of the trainer's updates that were charged for a round of a job."""
@@ -264,12 +347,34 @@ def _select(connection: sqlite3.Connection, query: str, group: _Group) -> Iterat
         yield from connection.execute(query, (dataset,))
 
 
+def _release_id(job: str, attempt: int, round_number: int, digest: str, released: str) -> str:
+    return f"{job}/{attempt}/{round_number}/{digest}/{released}"
+
+
+def _insert_release(connection: sqlite3.Connection, dataset: str, release: str, cost: Cost | None) -> bool:
+    """Add a release, and return whether it is new."""
+    parts = cost or Cost()
+    row = (dataset, release, cost is not None, parts.pure, parts.gaussian)
+    return connection.execute("INSERT OR IGNORE INTO release VALUES (?, ?, ?, ?, ?)", row).rowcount == 1
+
+
+def _insert_reported(
+    connection: sqlite3.Connection, dataset: str, update: tuple[str, int, str], epsilon: float, delta: float
+) -> bool:
+    """Add a trainer's report, and return whether it is new."""
+    # A round that is trained again gets the next version: the number of updates already recorded for it.
+    insertion = connection.execute(
+        "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*) AS version, ?5, ?6 FROM reported "
+        "WHERE (dataset, job, round) = (?1, ?2, ?3)",
+        (dataset, *update, epsilon, delta),
+    )
+    return insertion.rowcount == 1
+
+
 def _charge(
     connection: sqlite3.Connection, group: _Group, release: str, cost: Cost | None, budget: Budget | None
 ) -> float | None:
-    parts = cost or Cost()
-    row = (group.dataset, release, cost is not None, parts.pure, parts.gaussian)
-    is_new = connection.execute("INSERT OR IGNORE INTO release VALUES (?, ?, ?, ?, ?)", row).rowcount == 1
+    is_new = _insert_release(connection, group.dataset, release, cost)
     spent = _spent(connection, group, budget.delta if budget else DEFAULT_DELTA)
     if is_new and budget is not None and budget.epsilon is not None:
         if cost is None:
@@ -292,13 +397,7 @@ def _charge_reported(
     delta: float,
     budget: PatientBudget | None,
 ) -> float:
-    # A round that is trained again gets the next version: the number of updates already recorded for it.
-    insertion = connection.execute(
-        "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*) AS version, ?5, ?6 FROM reported "
-        "WHERE (dataset, job, round) = (?1, ?2, ?3)",
-        (group.dataset, *update, epsilon, delta),
-    )
-    if insertion.rowcount:
+    if _insert_reported(connection, group.dataset, update, epsilon, delta):
         _check_patient_budget(connection, group, budget)
     return _reported(connection, group)[0]
 

@@ -4,35 +4,36 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import logging
 import math
 import signal
-import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-from fedward_node.gateway.audit import AuditLog, read_records
-from fedward_node.gateway.continuity import count_uncharged
 from fedward_node.gateway.erasure import PendingRecords
+from fedward_node.gateway.guarded_log import GuardedLog, Paths
 from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.metrics import Metrics
+from fedward_node.gateway.readiness import find_problem as find_problem  # its released import path
 from fedward_node.gateway.service import Gateway
 from fedward_protocol import logs, probes
 from fedward_protocol.logs import LogThrottle
-from fedward_protocol.pki import Certificate, CertificateFolder
+from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.probes import keep_chunk_buffers
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import Server
 
 STOP_S = 2.0
 """How long calls may continue after SIGTERM; trainers repeat those that are cut off."""
 SWEEP_EVERY_S = 3600.0
 _RECORD_EVERY_S = 1.0
+_PROBES_AFTER_S = 5.0
+"""If verifying the audit log takes longer, the probes answer meanwhile, so that Kubernetes does not end the pod."""
 
 _log = logging.getLogger(__name__)
 
@@ -61,28 +62,35 @@ async def _serve(chosen: argparse.Namespace) -> None:
     certificate = certificates.current()
     site = certificate.identity.name
     logs.bind(site=site)
-    fingerprint = certificate.x509.fingerprint(hashes.SHA256()).hex()
-    origin = {"site": site, "federation": certificate.identity.federation, "certificate": fingerprint}
-    folders, throttle = {"state": chosen.state, "audit log": chosen.audit}, LogThrottle()
+    paths, metrics = Paths(chosen.state, chosen.audit, chosen.tls, chosen.operator_key), Metrics(site)
+    audit = GuardedLog(paths, metrics.uncharged.set, is_local=chosen.local)
+    throttle = LogThrottle()
 
     def ready() -> str | None:
-        problem = find_problem(certificates.current(), folders, datetime.now(UTC))
+        problem = find_problem(certificates.current(), paths.volumes, datetime.now(UTC))
         if problem is None:
             throttle.reset()
         elif throttle.should_log(problem):
             _log.error("not ready: %s", problem)
-        return problem
+        return problem or audit.obstacle
 
-    with AuditLog(chosen.audit, origin) as audit:
-        metrics = Metrics(site)
-        gateway = Gateway(chosen.state, audit.append, certificates, operator_key, metrics)
-        ledger = Ledger(chosen.state / "ledger.db")
-        metrics.uncharged.set(count_uncharged(ledger, read_records(chosen.audit)))
-        metrics.ledger_entries.set_function(lambda: _count_releases(ledger))
-        metrics.watch_volumes(folders)
-        metrics.watch_certificate(lambda: certificates.current().x509.not_valid_after_utc)
-        server = Server(gateway.handler(), certificates, chosen.listen, require_client=False)
+    for folder in paths.volumes.values():
+        with contextlib.suppress(OSError):  # the probe reports it
+            folder.mkdir(parents=True, exist_ok=True)
+    gateway = Gateway(chosen.state, audit.append, certificates, operator_key, metrics, lambda: audit.obstacle)
+    ledger = paths.ledger()
+    metrics.ledger_entries.set_function(lambda: _count_releases(ledger))
+    metrics.closed.set_function(lambda: audit.obstacle is not None)
+    metrics.watch_volumes(paths.volumes)
+    metrics.watch_certificate(lambda: certificates.current().x509.not_valid_after_utc)
+    server = Server(gateway.handler(), certificates, chosen.listen, require_client=False)
+    with contextlib.closing(audit):
+        opening = asyncio.create_task(asyncio.to_thread(audit.refresh))
+        await asyncio.wait([opening], timeout=_PROBES_AFTER_S)
         with probes.serve(chosen.metrics, metrics.registry, ready):
+            await opening
+            if chosen.local and audit.obstacle:
+                raise RefusedError(Reason.AUDIT_FAILED, audit.obstacle)
             sweeping = asyncio.create_task(_sweep(gateway))
             recording = asyncio.create_task(_record(PendingRecords(chosen.state), audit))
             await server.start()
@@ -114,34 +122,21 @@ async def _sweep(gateway: Gateway) -> None:
         await asyncio.sleep(SWEEP_EVERY_S)
 
 
-async def _record(pending: PendingRecords, audit: AuditLog) -> None:
-    throttle = LogThrottle()
+async def _record(pending: PendingRecords, audit: GuardedLog) -> None:
+    """Keep the audit log open if it may be, and write the records of other processes to it."""
+    throttle, closures = LogThrottle(), LogThrottle()
     while True:
+        await asyncio.to_thread(audit.refresh)
+        if audit.obstacle is None:
+            closures.reset()
+        elif closures.should_log(audit.obstacle):
+            _log.error("nothing leaves the site: %s", audit.obstacle)
         try:
             pending.flush(audit.append)
         except (OSError, ValueError, RefusedError) as error:
             if throttle.should_log(str(error)):
                 _log.error("an erasure is not in the audit log yet: %s", error)
         await asyncio.sleep(_RECORD_EVERY_S)
-
-
-def find_problem(certificate: Certificate, folders: Mapping[str, Path], now: datetime) -> str | None:
-    """Return why no trainer can be served; None if the gateway is ready.
-
-    Args:
-        certificate: the site's certificate.
-        folders: the folders that must be writable before anything leaves, by name.
-        now: the wall clock.
-    """
-    if problem := certificate.obstacle(now):
-        return problem
-    for name, folder in folders.items():
-        try:
-            with tempfile.TemporaryFile(dir=folder, buffering=0) as file:
-                file.write(bytes(4096))
-        except OSError as error:
-            return f"the folder of the {name} cannot be written: {error.strerror}"
-    return None
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -152,4 +147,5 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--metrics", required=True, metavar="HOST:PORT", help="where probes and Prometheus connect")
     parser.add_argument("--tls", type=Path, required=True, help="folder of tls.crt, tls.key and ca.crt")
     parser.add_argument("--operator-key", type=Path, required=True, help="the site operator's public key, PEM")
+    parser.add_argument("--local", action="store_true", help="for fedward run: exit if the audit log cannot be used")
     return parser

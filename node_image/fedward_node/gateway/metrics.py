@@ -140,6 +140,7 @@ class Metrics:
             "gateway_ledger_entries", "Charges in the privacy ledger; falls only if it is replaced"
         )
         self.uncharged = gauge("gateway_uncharged_rounds", "Rounds that the audit log has and the ledger lacks")
+        self.closed = gauge("gateway_closed", "1 while nothing leaves because of the audit log or a restore")
         self._free = gauge("gateway_volume_free_bytes", "Free space of a volume", "volume")
         self._size = gauge("gateway_volume_size_bytes", "Size of a volume", "volume")
         self._expiry = gauge("gateway_certificate_not_after_timestamp_seconds", "When the site's certificate expires")

@@ -100,7 +100,8 @@ class Outgoing:
         hello = egress.hello(received, self._token.min_cases)
         if self._cohorts is not None:
             self._cohorts.announce(self._token, received.validation_cases)
-        if self._allowance.is_masked or is_small_group(self._patients("training"), self._token.min_cases):
+        is_secret = self._allowance.is_masked or self._token.hides_training_cases
+        if is_secret or is_small_group(self._patients("training"), self._token.min_cases):
             hello.training_cases = 0
         if self._allowance.noise or is_small_group(self._patients("validation"), self._token.min_cases):
             hello.validation_cases = 0

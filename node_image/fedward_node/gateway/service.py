@@ -25,6 +25,7 @@ from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.model_store import ModelStore
 from fedward_node.gateway.noisy_scores import NoisyReleases
+from fedward_node.gateway.policies import Policies
 from fedward_node.gateway.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
 from fedward_node.gateway.spending import Spending
 from fedward_node.gateway.submission import Submissions, SubmitContext
@@ -71,6 +72,8 @@ class Gateway:
         append: writes to the audit log, as `AuditLog.append`.
         certificates: the site's TLS certificates.
         operator_key: verifies job tokens.
+        metrics: the gateway's metrics.
+        obstacle: returns why no trainer may be served, or None.
 
     Raises:
         RefusedError: the ledger cannot be read.
@@ -84,7 +87,9 @@ class Gateway:
         certificates: CertificateFolder,
         operator_key: Ed25519PublicKey,
         metrics: Metrics,
+        obstacle: Callable[[], str | None] = lambda: None,
     ) -> None:
+        self._append, self._obstacle = append, obstacle
         self._identity, self._operator_key = certificates.current().identity, operator_key
         self._metrics = metrics
         self._audit = JobAudit(append, metrics.audit_entries.inc)
@@ -97,6 +102,7 @@ class Gateway:
         self._submissions = Submissions(state, self._masking, self._audit, metrics, self._cohorts)
         self._noisy = NoisyReleases(state, metrics)
         self._spending = Spending(state, metrics)
+        self._policies = Policies(state)
         self._models = ModelStore(state / "models")
         self._deliveries = Deliveries(self._models, self._aggregators, self._audit, metrics)
         self._transfers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
@@ -228,6 +234,8 @@ class Gateway:
             event = SiteEvent.verify(signed, self._operator_key)
             if event.event == "retention":
                 await asyncio.to_thread(self._retention.set_days, event.facts["days"])
+            elif event.event == "policy":
+                await asyncio.to_thread(self._policies.record, event.facts, self._append)
             else:
                 await asyncio.to_thread(self._operator_audit.write, event)
         except RefusedError as refused:
@@ -245,6 +253,10 @@ class Gateway:
             job = token.job
             logs.about(job=f"{job.namespace}/{job.name}", attempt=token.attempt)
             self._metrics.of(job).seen()
+            if obstacle := self._obstacle():
+                raise RefusedError(Reason.AUDIT_FAILED, obstacle)
+            if token.budget or token.patient_budget:
+                await asyncio.to_thread(self._policies.check, token)
             self._spending.remember(token)
             self._cohorts.note_use(token)
             yield token

@@ -91,7 +91,7 @@ class Privacy(Resource):
     )
     require_secure_aggregation: bool = Field(
         False,
-        description="Admit only jobs with aggregation.secure, whose updates the hub cannot read",
+        description="Admit jobs that train only with aggregation.secure, whose updates the hub cannot read",
     )
     shared_noise: SharedNoise | None = Field(
         None,

@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from dataclasses import fields
+from functools import partial
 from typing import Any
 
 from fedward_operator import naming
@@ -17,7 +18,7 @@ from fedward_operator.kube.controller import Controller, Manager
 from fedward_operator.kube.informer import Informer
 from fedward_operator.metrics import Metrics, Sample, site_samples
 from fedward_operator.roles import now
-from fedward_operator.site.audit import AuditTrail, gateway_sender
+from fedward_operator.site.audit import AuditTrail, Backlog, gateway_sender
 from fedward_operator.site.cache import WATCHED, SiteCaches, SiteSettings
 from fedward_operator.site.inspection import PolicyReconciler
 from fedward_operator.site.membership import Membership, SecretStore, cohort_key, offer_of, signing_key
@@ -36,10 +37,11 @@ async def add_controllers(
     """
     client, namespace = manager.client, options.namespace
     secrets = SecretStore(client, namespace)
+    key = await signing_key(secrets)
     given = vars(options) | {"cohort_key": await cohort_key(secrets)}
     settings = SiteSettings(**{field.name: given[field.name] for field in fields(SiteSettings)})
-    key = await signing_key(secrets)
-    audit = AuditTrail(gateway_sender(settings.audit_log, secrets, key, settings) if settings.audit_log else None, now)
+    send = gateway_sender(settings.audit_log, secrets, key, settings) if settings.audit_log else None
+    audit = AuditTrail(send, now, Backlog(secrets) if send else None)
     site_jobs: Controller[str] = Controller("SiteJob", metrics.reconciled, timed=metrics.timed, workers=1)
     mirrors: Controller[str] = Controller("Mirror", metrics.reconciled, timed=metrics.timed, workers=8)
     policies: Controller[str] = Controller("SitePolicy", metrics.reconciled, timed=metrics.timed, workers=1)
@@ -48,7 +50,8 @@ async def add_controllers(
         site_jobs.queue.add(name)
         audit.observe(name, caches.site_jobs.get((namespace, name)))
 
-    caches = SiteCaches(queue_site_job, mirrors.queue.add, policies.queue.add)
+    record_policies = partial(audit.record_policies, accepted=settings.accept_network_policy)
+    caches = SiteCaches(queue_site_job, mirrors.queue.add, policies.queue.add, record_policies)
 
     membership = Membership(secrets, settings, metrics.api_calls("hub"), now, caches.queue_mirrors)
     hub = await resources.enter_async_context(membership.hub)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, time, timedelta
 from zoneinfo import ZoneInfo
@@ -138,7 +138,7 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
     if privacy.patient_budget is not None and not (plan.training.differential_privacy or only_scores_with_noise):
         text = "the site's data has a privacy budget for patients; set training.differentialPrivacy in the job"
         yield Rejected(reasons.DIFFERENTIAL_PRIVACY_REQUIRED, text)
-    if privacy.require_secure_aggregation and not plan.aggregation.is_secure:
+    if privacy.require_secure_aggregation and plan.rounds.count and not plan.aggregation.is_secure:
         yield Rejected(
             reasons.SECURE_AGGREGATION_REQUIRED,
             "the site requires secure aggregation; set aggregation.secure in the job",
@@ -252,6 +252,20 @@ def find_approval(job: SiteJobView, spec: SiteJobSpec, now: datetime | None = No
     if recorded.get("user") == job.approver:
         return Approval.model_validate(recorded)
     return Approval(user=job.approver, time=now.replace(microsecond=0)) if now else None
+
+
+def runs_own_code(job: SiteJobSpec) -> bool:
+    """Return whether a job brings code or an image, which could use a network policy to send scans away."""
+    try:
+        return job.image is not None or not Plan.parse(job.plan.encode()).model.is_built_in
+    except ValueError:
+        return True
+
+
+def is_approval_outdated(job: SiteJobView, spec: SiteJobSpec, accepted: Collection[str]) -> bool:
+    """Return whether the site has accepted a network policy since a person approved the job's own code."""
+    is_new = not set(accepted) <= set(job.status.get("acceptedNetworkPolicies") or ())
+    return is_new and find_approval(job, spec) is not None and runs_own_code(spec)
 
 
 def select(concurrency: int, candidates: Sequence[tuple[str, bool]]) -> set[str]:

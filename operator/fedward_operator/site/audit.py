@@ -1,4 +1,4 @@
-"""Send decisions about jobs, and releases of statistics, to the gateway for its audit log."""
+"""Send decisions about jobs, changes of the policy and releases of statistics, to the gateway for its audit log."""
 
 from __future__ import annotations
 
@@ -6,14 +6,16 @@ import asyncio
 import hashlib
 import json
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+import uuid
+import zlib
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import grpc
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from pydantic import JsonValue
+from pydantic import JsonValue, TypeAdapter
 from pydantic.alias_generators import to_camel
 
 from fedward_operator import conditions, reasons
@@ -21,7 +23,7 @@ from fedward_operator.api.policy import SharedDataset, SitePolicySpec
 from fedward_operator.kube.client import ApiError, UnavailableError
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore
-from fedward_operator.site.views import SiteJobView
+from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol import rpc
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.logs import LogThrottle
@@ -35,7 +37,13 @@ if TYPE_CHECKING:
 
 Send = Callable[[SiteEvent], Awaitable[None]]
 
+BACKLOG = "fedward-audit-backlog"
+"""The Secret with the events that the gateway has not taken yet."""
+
 _TIMEOUT_S = 10.0
+_RESTATE_EVERY_S = 60.0
+"""The policy is sent again, because a gateway that was restored has an earlier one. It records only a change."""
+_EVENTS = TypeAdapter(list[SiteEvent])
 
 _log = logging.getLogger(__name__)
 
@@ -49,6 +57,32 @@ class _Queued:
     rejection: SiteEvent | None = None
 
 
+class Backlog:
+    """Keeps the events that wait for the gateway across restarts of the operator."""
+
+    def __init__(self, secrets: SecretStore) -> None:
+        self._secrets = secrets
+        self._stored: Sequence[SiteEvent] = ()
+
+    async def load(self) -> Sequence[SiteEvent]:
+        if packed := (await self._secrets.read(BACKLOG)).get("events"):
+            try:
+                self._stored = _EVENTS.validate_json(zlib.decompress(packed))
+            except (ValueError, zlib.error):
+                _log.exception("the events that waited for the audit log cannot be read, and are lost")
+        return self._stored
+
+    async def store(self, events: Iterable[SiteEvent]) -> None:
+        """Replace the stored events. A failure is only logged: it must not keep them from the gateway."""
+        kept = [each for each in events if each.event != "statistics"]  # those have not left, and are queued again
+        if kept != list(self._stored):
+            try:
+                await self._secrets.write(BACKLOG, {"events": zlib.compress(_EVENTS.dump_json(kept))})
+                self._stored = kept
+            except (ApiError, UnavailableError) as error:
+                _log.warning("a restart would lose events that wait for the audit log", extra={"error": str(error)})
+
+
 class AuditTrail:
     """Queues events until the gateway has written them.
 
@@ -57,10 +91,14 @@ class AuditTrail:
     Args:
         send: sends an event to the gateway. None, for an operator without --audit-log, records nothing.
         now: the clock.
+        backlog: stores the queue while the gateway does not take it.
     """
 
-    def __init__(self, send: Send | None, now: Callable[[], datetime]) -> None:
+    def __init__(self, send: Send | None, now: Callable[[], datetime], backlog: Backlog | None = None) -> None:
         self._send = send
+        self._backlog = backlog
+        self._is_resumed = backlog is None
+        self._queued_policies: SiteEvent | None = None
         self._now = now
         self._queue: dict[str, SiteEvent] = {}
         self._has_events = asyncio.Event()
@@ -87,6 +125,19 @@ class AuditTrail:
     def record_erasure(self, job: SiteJobView, cause: Cause, claim_uid: str) -> None:
         """Queue that the volume of a job's trainer was deleted."""
         self._add(_event("erased", _about(job) | {"cause": cause, "volume": True}, claim_uid))
+
+    def record_policies(self, policies: Iterable[PolicyView], accepted: Iterable[str]) -> None:
+        """Queue the site's whole policy and its accepted network policies. The gateway records each change once."""
+        facts: dict[str, JsonValue] = {
+            "policies": [
+                {"name": each.name, "uid": each.uid, "generation": each.generation, "spec": dict(each.spec)}
+                for each in sorted(policies, key=lambda each: each.name)
+            ],
+            "accepted_network_policies": [*sorted(accepted)],
+        }
+        if self._queued_policies is None or facts != self._queued_policies.facts:
+            self._queued_policies = _event("policy", facts, str(uuid.uuid4()))
+            self._add(self._queued_policies)
 
     def observe_policy(self, policy: SitePolicySpec | None) -> None:
         """Queue the period of retention of the policy in force. The gateway applies it, and records each change."""
@@ -123,18 +174,32 @@ class AuditTrail:
 
     async def flush(self) -> None:
         """Send the queued events in their order; one that fails stays queued."""
-        while self._queue:
-            event = next(iter(self._queue.values()))
-            if self._send is not None:
-                await self._send(event)
-            del self._queue[event.id]
-            if event.event == "statistics":
-                self._recorded_statistics[str(event.facts["dataset"])] = event.facts["shared"]
+        if self._backlog is not None and not self._is_resumed:
+            stored = {each.id: each for each in await self._backlog.load()}
+            # The stored events come first, and know whether a refusal has withdrawn an approval.
+            self._queue = stored | {name: each for name, each in self._queue.items() if name not in stored}
+            self._is_resumed = True
+        try:
+            while self._queue:
+                event = next(iter(self._queue.values()))
+                if self._send is not None:
+                    await self._send(event)
+                del self._queue[event.id]
+                if event.event == "statistics":
+                    self._recorded_statistics[str(event.facts["dataset"])] = event.facts["shared"]
+        finally:
+            if self._backlog is not None:
+                await self._backlog.store(self._queue.values())
 
     async def run(self) -> None:
         throttle = LogThrottle()
+        self._has_events.set()  # the backlog may have some
         while True:
-            await self._has_events.wait()
+            try:
+                await asyncio.wait_for(self._has_events.wait(), _RESTATE_EVERY_S)
+            except TimeoutError:
+                for event in filter(None, (self._queued_policies, self._queued_retention)):
+                    self._add(event)
             self._has_events.clear()
             try:
                 await self.flush()
@@ -171,6 +236,8 @@ def _decision(job: SiteJobView, admitted: Mapping[str, Any], before: SiteEvent |
     """Return the last decision of a person, by the job's status."""
     was_approved = before is not None and before.event == "approved"
     if admitted.get("reason") == reasons.DECLINED:
+        if not job.decliner and job.was_declined and before is None:
+            return _event("declined", _about(job) | {"by": None, "reason": "before the site was restored"}, job.uid)
         if not job.decliner:
             return before  # the status is outdated
         facts = _about(job) | {"by": job.decliner, "reason": job.decline_reason}

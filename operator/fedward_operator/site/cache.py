@@ -57,8 +57,10 @@ class SiteCaches:
         queue_site_job: Callable[[str], None],
         queue_mirror: Callable[[str], None],
         queue_policy: Callable[[str], None],
+        record_policies: Callable[[Sequence[PolicyView]], None] = lambda _: None,
     ) -> None:
         self.queue_site_job, self._queue_mirror, self._queue_policy = queue_site_job, queue_mirror, queue_policy
+        self._record_policies = record_policies
 
         def site_job_changed(key: Key, _: object) -> None:
             queue_site_job(key[1])
@@ -87,7 +89,7 @@ class SiteCaches:
 
         self.hub_jobs: Cache[SiteJobView] = Cache(view_site_job, hub_job_changed)
         self.site_jobs: Cache[SiteJobView] = Cache(view_site_job, site_job_changed)
-        self.policies: Cache[PolicyView] = Cache(view_policy, lambda *_: self.queue_all())
+        self.policies: Cache[PolicyView] = Cache(view_policy, self._policy_changed)
         self.trainers: Cache[pods.JobView] = Cache(pods.view_job, trainer_changed, lambda job: job.owner)
         self.pods: Cache[PodView] = Cache(
             # The SiteJob's status is sent to the hub.
@@ -106,6 +108,10 @@ class SiteCaches:
         self.network_policies_changed = asyncio.Event()
         self.relabelled_pods: dict[str, DataPod] = {}
         """By component, the last pod that a network policy opened through labels which the operator did not set."""
+
+    def _policy_changed(self, *_: object) -> None:
+        self._record_policies(self.policies.values())
+        self.queue_all()
 
     def trainer_of(self, job: SiteJobView) -> pods.JobView | None:
         """Return the trainer of a SiteJob's current attempt, not that of a deleted SiteJob with the same name."""

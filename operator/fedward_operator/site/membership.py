@@ -28,8 +28,9 @@ from fedward_operator.naming import INVITATION, MEMBER, SIGNER, certificate_requ
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.tokens import Validity, read_token
 from fedward_protocol import pki
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, key_id
 from fedward_protocol.pki import Identity, ca_fingerprint, gateway_name
+from fedward_protocol.site_events import COHORT_KEY_ID, RESTORED
 
 _log = logging.getLogger(__name__)
 
@@ -85,17 +86,22 @@ class SecretStore:
 async def signing_key(secrets: SecretStore) -> Ed25519PrivateKey:
     """Return the key that signs job tokens, created if missing, and publish its public key for the gateway.
 
+    Call it before `cohort_key`. It also publishes what the gateway needs to notice a restore or the loss of that key.
+
     Raises:
-        ValueError: the Secret contains something else.
+        ValueError: a Secret contains something else.
     """
     pkcs8, pem = serialization.PrivateFormat.PKCS8, serialization.Encoding.PEM
     created = Ed25519PrivateKey.generate().private_bytes(pem, pkcs8, serialization.NoEncryption())
-    stored = await secrets.create(SIGNING_KEY, {"signing.key": created})
+    # The signing key is created first, so a key of pseudonyms that precedes it comes from a backup.
+    restored = {RESTORED: b"true"} if await secrets.read(naming.COHORT_KEY) else {}
+    stored = await secrets.create(SIGNING_KEY, {"signing.key": created, **restored})
     key = serialization.load_pem_private_key(stored.get("signing.key", b""), None)
     if not isinstance(key, Ed25519PrivateKey):
         raise ValueError(f"the Secret {SIGNING_KEY} has no Ed25519 key in signing.key")
     public = key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo)
-    await secrets.publish("fedward-operator-key", {"operator.pub": public.decode()})
+    files = {"operator.pub": public.decode(), COHORT_KEY_ID: key_id(await cohort_key(secrets))}
+    await secrets.publish("fedward-operator-key", files | ({RESTORED: "true"} if RESTORED in stored else {}))
     return key
 
 

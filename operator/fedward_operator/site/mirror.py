@@ -93,6 +93,9 @@ class Mirror:
     async def _copy_spec(self, source: SiteJobView, copy: SiteJobView | None) -> None:
         labels = {name: value for name, value in source.labels.items() if name.startswith("fedward.io/")}
         annotations = {naming.HUB_UID: source.uid, naming.HUB_GENERATION: str(source.generation)}
+        verdict = conditions.find(source.status.get("conditions") or (), "Admitted") or {}
+        if copy.was_declined if copy else verdict.get("reason") == reasons.DECLINED:
+            annotations[naming.DECLINED_BEFORE] = "true"
         metadata = {
             "namespace": self._namespace,
             "name": source.name,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -27,6 +28,7 @@ from fedward_operator.site.admission import (
     admit,
     approval_digest,
     find_approval,
+    is_approval_outdated,
 )
 from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.decide import (
@@ -43,7 +45,7 @@ from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedEr
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
 from fedward_operator.site.retention import find_expiry
 from fedward_operator.site.status import build_status
-from fedward_operator.site.terms import find_refusal, seconds_until_terms_end
+from fedward_operator.site.terms import find_refusal, offered_until
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.erasure import Cause
 
@@ -107,6 +109,7 @@ class SiteJobReconciler:
         if job.retry not in (None, job.status.get("retry")) and "conditions" in job.status:
             await self._retry(job, about)
             return 0.0
+        job = await self._end_outdated_approval(job, spec)
         seen = self._observe(job, spec, policy)
         decision = decide(seen)
         if decision.replaces_trainer and seen.trainer is not None:
@@ -123,12 +126,16 @@ class SiteJobReconciler:
             await self._stop(name)
         expiry_s = await self._expire(job, seen, decision.stage, policy)
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
+        if "approval" in status and (accepted := self._settings.accept_network_policy):
+            status["acceptedNetworkPolicies"] = sorted(accepted)
+        if (until := offered_until(job, policy)) is not None:
+            status["offeredUntil"] = conditions.show_time(until)
         # All sites of a job wait for this one's admission.
         is_news = conditions.is_admitted(status["conditions"]) != conditions.is_admitted(
             job.status.get("conditions") or ()
         )
         delayed_s = await self._writer.update(about, job.status, status, at_once=is_news)
-        terms_s = seconds_until_terms_end(spec, policy, self._now())
+        terms_s = (until - self._now()).total_seconds() if until and until > self._now() else None
         retry_s = RETRY_REFUSED_S if seen.refused else None
         token = self._caches.tokens.get((self._settings.namespace, naming.job_token(name)))
         if token is not None and decision.stage is SiteJobStage.RUNNING and retry_s is None:
@@ -152,6 +159,18 @@ class SiteJobReconciler:
             await self._client.delete(kinds.CLAIM, *key, claim.uid)
             self._record_erasure(job, expiry.cause, claim.uid)
         return None
+
+    async def _end_outdated_approval(self, job: SiteJobView, spec: SiteJobSpec) -> SiteJobView:
+        """Remove an approval that a newly accepted network policy outdates; return the job as it is then."""
+        is_completed = conditions.holds(job.status.get("conditions") or (), "Completed")
+        if is_completed or not is_approval_outdated(job, spec, self._settings.accept_network_policy):
+            return job
+        _log.warning("an approval ends, because another network policy is accepted", extra={"site_job": job.name})
+        changes = {"metadata": {"uid": job.uid, "annotations": {naming.APPROVED: None, naming.APPROVER: None}}}
+        self._caches.site_jobs.put(
+            await self._client.patch(kinds.SITE_JOB, self._settings.namespace, job.name, changes)
+        )
+        return replace(job, approved=None, approver="")
 
     async def _retry(self, job: SiteJobView, about: Mapping[str, str]) -> None:
         """Forget a failure at the hospital's request, so that a trainer joins the same attempt again."""
@@ -204,6 +223,9 @@ class SiteJobReconciler:
             return Rejected(reasons.SITE_MISMATCH, f"this is the site {settings.site} of {settings.federation}")
         if len(self._caches.policies) > 1:
             return Pending(reasons.MULTIPLE_SITE_POLICIES, "the hospital has several SitePolicies")
+        until = offered_until(job, policy)
+        if until is not None and until <= now and (policy is None or policy.dataset(spec.dataset) is None):
+            return Rejected(reasons.TERMS_ENDED, f'the dataset "{spec.dataset}" was removed, and its last day is over')
         verdict = admit(spec, policy, settings.trainer_image, find_approval(job, spec), now)
         would_run = isinstance(verdict, Admitted) or verdict.reason == reasons.OUTSIDE_WINDOW
         if would_run and (objection := self._guard.objection(TRAINER)):

@@ -167,6 +167,8 @@ def token_secret(
         patient_budget=policy.privacy.patient_budget,
         same_patients=policy.same_patients(job.dataset),
         min_cases=policy.privacy.min_cases,
+        hides_training_cases=policy.privacy.require_secure_aggregation
+        and not Plan.parse(job.plan.encode()).rounds.count,
         evaluation=policy.privacy.evaluation,
         exports=policy.export.metrics,
         crash_place=bool(policy.export.crash_place),

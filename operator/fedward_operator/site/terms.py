@@ -8,6 +8,7 @@ from datetime import datetime
 from fedward_operator import reasons
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.conditions import read_time
 from fedward_operator.site.views import SiteJobView
 
 Objection = tuple[str, str]
@@ -19,27 +20,26 @@ def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Ite
     dataset = policy.dataset(job.dataset)
     if dataset is None:
         return
+    if dataset.has_ended(now):
+        yield reasons.TERMS_ENDED, f'the dataset "{dataset.name}" was offered until {dataset.until}'
     if dataset.namespaces is not None and job.job.namespace not in dataset.namespaces:
         yield (
             reasons.NAMESPACE_NOT_ALLOWED,
             f'the dataset "{dataset.name}" is not offered to the namespace {job.job.namespace}',
         )
-    if dataset.has_ended(now):
-        yield reasons.TERMS_ENDED, f'the dataset "{dataset.name}" was offered until {dataset.until}'
 
 
-def seconds_until_terms_end(job: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> float | None:
-    """Return the seconds until the last day of the job's dataset is over; None if it has none, or it has passed."""
-    dataset = policy.dataset(job.dataset) if policy else None
-    if dataset is None or dataset.ends is None or dataset.has_ended(now):
-        return None
-    return (dataset.ends - now).total_seconds()
+def offered_until(job: SiteJobView, policy: SitePolicySpec | None) -> datetime | None:
+    """Return the end of the last day of a job's dataset, as the policy has it or last had it."""
+    dataset = policy.dataset(job.spec["dataset"]) if policy else None
+    return dataset.ends if dataset else read_time(job.status.get("offeredUntil"))
 
 
 def find_refusal(job: SiteJobView) -> Objection | None:
     """Return what the researcher sees of a person's refusal: the reason that was given, and never the name."""
     if not job.decliner:
-        return None
+        is_standing = job.was_declined and not job.approver
+        return (reasons.DECLINED, "the hospital declined the job before its site was restored") if is_standing else None
     because = f": {job.decline_reason}" if job.decline_reason else ""
     return reasons.DECLINED, f"the hospital has declined the job{because}"
 

@@ -25,6 +25,7 @@ class SiteJobView:
         approved, approver: the digest that a person approved, and the person's user name.
         turn: the hub's request to the site's queue; None if the hub sends none.
         decliner, decline_reason: the user name of a person who has refused the job, and why.
+        was_declined: a person had refused the job before the hospital lost its copy.
     """
 
     name: str
@@ -43,6 +44,7 @@ class SiteJobView:
     retry: str | None = None
     decliner: str = ""
     decline_reason: str = ""
+    was_declined: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +91,7 @@ def view_site_job(item: Object) -> SiteJobView:
         retry=annotations.get(naming.RETRY, "")[:256] or None,
         decliner=annotations.get(naming.DECLINER, "")[:256],
         decline_reason=annotations.get(naming.DECLINE_REASON, "")[:LONGEST_REASON],
+        was_declined=naming.DECLINED_BEFORE in annotations,
     )
 
 

@@ -1,6 +1,7 @@
 """The gateway and the trainer as processes: arguments, probes and exit codes."""
 
 import asyncio
+import json
 import os
 import signal
 import sys
@@ -10,9 +11,15 @@ from datetime import timedelta
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from hack.federation.gateway import write_kubectl
+from hack.kube.waiting import wait_until
+from tests.process.in_process import fedward
+from tests.unit.node.factories import refusal_of
 
 from fedward_cli.local.processes import Ports
+from fedward_node.gateway.audit import AuditLog, read_genesis, verify
 from fedward_protocol.plan import Model, Script
+from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 
 pytestmark = pytest.mark.process
@@ -54,8 +61,9 @@ async def gateway(site, start, tmp_path):
     """Replace the site's gateway by a process; return a function that starts it."""
     await site.server.stop(None)
     key = site.operator.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
-    (tmp_path / "operator.pem").write_bytes(key)
-    files = {"state": "gateway", "audit": "audit", "tls": "tls", "operator-key": "operator.pem"}
+    (tmp_path / "operator").mkdir()
+    (tmp_path / "operator/operator.pub").write_bytes(key)
+    files = {"state": "state", "audit": "audit", "tls": "tls", "operator-key": "operator/operator.pub"}
     with Ports() as ports:
         address, site.probes = ports.reserve(), ports.reserve()
         site.port = int(address.rpartition(":")[2])
@@ -119,6 +127,39 @@ async def test_the_readiness_probe_reports_problems_until_they_are_fixed(site, g
     assert await ask(site, "/healthz") == (200, "ok\n")
     site.certify()
     assert await ask(site, "/readyz") == (200, "ready\n")
+
+
+async def test_a_gateway_with_a_damaged_log_stays_up_and_serves_again_once_it_is_archived(
+    site, hub, gateway, tmp_path, monkeypatch
+):
+    pod = {"metadata": {"name": "gateway"}, "status": {"phase": "Running"}}
+    answer = json.dumps({"items": [pod], "status": {"userInfo": {"username": "ann"}}})
+    (tmp_path / "api").write_text(f"#!/bin/sh\necho '{answer}'")
+    (tmp_path / "api").chmod(0o755)
+    write_kubectl(tmp_path / "bin/kubectl", tmp_path, tmp_path / "api")
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    with AuditLog(tmp_path / "audit") as log:
+        log.append("statistics", {"dataset": "brats"})
+    fedward("audit", "export", "--from", tmp_path / "audit", "--out", tmp_path / "export")
+    (path,) = (tmp_path / "audit").glob("*.jsonl")
+    path.write_bytes(damaged := path.read_bytes().replace(b"brats", b"bratz"))
+    await gateway()
+
+    status, text = await ask(site, "/readyz")
+    assert (status, "altered" in text, await ask(site, "/healthz")) == (503, True, (200, "ok\n"))
+    assert 'fedward_gateway_closed{site="mercy"} 1.0' in (await ask(site, "/metrics"))[1]
+    await site.channel().channel_ready()
+    assert await refusal_of(site.connect()) is Reason.AUDIT_FAILED
+    assert not hub.certificates
+
+    assert "not an empty folder" in fedward("audit", "archive", "--out", tmp_path, "--reason=a bad disk", code=2)
+    assert "NOT intact" in fedward("audit", "archive", "--out", tmp_path / "archive", "--reason=a bad disk")
+    assert (tmp_path / "archive" / path.name).read_bytes() == damaged
+    assert (read_genesis(tmp_path / "audit").facts["by"], verify(tmp_path / "audit").is_intact) == ("ann", True)
+    export = ("audit", "export", "--from", tmp_path / "audit", "--out", tmp_path / "export")
+    assert f"--head {log.head}" in " ".join(fedward(*export, code=2).split())
+    await asyncio.to_thread(wait_until, "it is ready", lambda: asyncio.run(ask(site, "/readyz"))[0] == 200)
+    (await site.connect()).cancel()
 
 
 async def test_a_permanently_refused_trainer_exits_with_4(site, hub, gateway, trainer):

@@ -276,6 +276,17 @@ spec:
                     type: string
                     description: When the site's operator recorded it
                     pattern: ^[-0-9]{10}T[:0-9]{8}Z$
+              acceptedNetworkPolicies:
+                type: array
+                description: Those under which a researcher's code is approved; stays at the hospital
+                maxItems: 256
+                items:
+                  type: string
+                  maxLength: 512
+              offeredUntil:
+                type: string
+                description: End of the dataset's last day, which still applies if the dataset leaves the policy
+                pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               startedAt:
                 type: string
                 description: When this attempt's trainer was created

@@ -770,7 +770,7 @@ spec:
                         exclusiveMaximum: true
                   requireSecureAggregation:
                     type: boolean
-                    description: Admit only jobs with aggregation.secure, whose updates the hub cannot read
+                    description: Admit jobs that train only with aggregation.secure, whose updates the hub cannot read
                     default: false
                   sharedNoise:
                     type: object

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from pydantic import Field
 
 from fedward_operator import reasons
@@ -74,6 +76,12 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
     message: Sentence = Field("", description="Explanation")
     approval_digest: Sha256 | None = Field(None, description="Digest of all that `fedward approve` has to approve")
     approval: Approval | None = Field(None, description="Who approved it; stays at the hospital")
+    accepted_network_policies: tuple[Annotated[str, Field(max_length=512)], ...] | None = Field(
+        None, max_length=256, description="Those under which a researcher's code is approved; stays at the hospital"
+    )
+    offered_until: Timestamp | None = Field(
+        None, description="End of the dataset's last day, which still applies if the dataset leaves the policy"
+    )
     started_at: Timestamp | None = Field(None, description="When this attempt's trainer was created")
     stalled_since: Timestamp | None = Field(None, description="Since when the job has a slot and no running trainer")
     queue_position: int | None = Field(None, ge=1, description="Its place among the jobs that wait for a slot")

@@ -10,10 +10,11 @@ from fedward_node.gateway.ledger import Ledger
 def test_updates_that_left_after_the_backup_are_counted(tmp_path, caplog):
     ledger = Ledger(tmp_path / "ledger.db")
     with AuditLog(tmp_path / "audit") as audit:
-        audit.append("update", {"dataset": "brats", "job_uid": "of an earlier release", "round": 1})
         for number in range(1, 6):
-            ledger.charge_reported("brats", ("job", number, "digest"), number / 10, 1e-5, None)
-            audit.append("update", {"dataset": "brats", "job_uid": "job", "round": number, "reported_epsilon": 0.1})
+            ledger.charge("brats", f"job/1/{number}/aa/bb", None, None)
+            # As in the first release, whose records have no `reported_epsilon`.
+            facts = {"dataset": "brats", "job_uid": "job", "attempt": 1, "round": number, "digest": "bb"}
+            audit.append("update", facts | {"epsilon": 0.0, "delta": 0.0})
             if number == 2:
                 shutil.copy(tmp_path / "ledger.db", tmp_path / "backup.db")
     for name, missing in (("ledger.db", 0), ("backup.db", 3), ("lost.db", 5)):

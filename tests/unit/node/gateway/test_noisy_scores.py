@@ -9,7 +9,7 @@ from dp_accounting.pld import PLDAccountant
 from tests.unit.node.scoring import classified, new_job, noisy_of, released, trainers_evaluation
 
 import fedward
-from fedward_node.gateway.continuity import count_uncharged
+from fedward_node.gateway.continuity import count_uncharged, find_uncharged
 from fedward_node.gateway.ledger import Ledger
 from fedward_protocol.job_token import EvaluationLimits, PatientBudget
 from fedward_protocol.plan import DifferentialPrivacy, Training
@@ -131,3 +131,17 @@ async def test_a_ledger_that_has_lost_noisy_scores_is_noticed(site, tmp_path):
 
     assert count_uncharged(Ledger(site.folder / "gateway/ledger.db"), records) == 0
     assert count_uncharged(Ledger(tmp_path / "restored.db"), records) == 1
+
+
+async def test_scores_that_are_charged_from_the_log_get_no_second_noise(site):
+    new_job(site, 8)
+    assert (await released(site, trainers_evaluation(site, SCORES))).metrics
+    (site.folder / "gateway/ledger.db").unlink()
+    ledger = Ledger(site.folder / "gateway/ledger.db")
+
+    ledger.charge_sent(
+        find_uncharged(ledger, ({"event": event, "facts": facts} for event, facts in site.audit.records))
+    )
+
+    assert ledger.reported("brats") == 8
+    assert not (await released(site, trainers_evaluation(site, SCORES))).metrics

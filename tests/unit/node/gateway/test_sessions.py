@@ -279,3 +279,9 @@ async def test_a_jobs_data_are_deleted_an_hour_after_its_last_token_expired(filt
     await site.restart()
     site.gateway.sweep(expires + KEPT_AFTER_EXPIRY + timedelta(days=1))
     assert kept() == [0, 0]
+
+
+async def test_a_token_can_withhold_the_number_of_training_cases(site, hub):
+    call = await site.connect(hides_training_cases=True)
+    assert (await hub.receive("hello")).training_cases == 0
+    call.cancel()

@@ -5,8 +5,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.unit.operator.site.conftest import NOW, VOLUME, plan_for, policy, site_job
+from tests.unit.operator.site.conftest import NOW, VOLUME, plan_for, policy, resource, site_job
 
+from fedward_operator import naming
 from fedward_operator.api.policy import Schedule
 from fedward_operator.site.admission import (
     Admitted,
@@ -15,10 +16,12 @@ from fedward_operator.site.admission import (
     admit,
     approval_digest,
     closes_in,
+    is_approval_outdated,
     next_opening,
     parse_quantity,
     select,
 )
+from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Data, DifferentialPrivacy, Evaluation, Model, Rounds, Script, Training
 
 INSTALLED = "example.org/trainer:1"
@@ -252,3 +255,19 @@ def test_no_more_metrics_leave_than_the_built_in_task_needs(regions, changes, mo
     fits, exceeds = (plan_for(data=data, evaluation=Evaluation(max_metrics=n), **changes) for n in (most, most + 1))
     assert isinstance(verdict(site_job(fits), policy()), Admitted)
     assert verdict(site_job(exceeds), policy()).reason == "TooManyMetrics"
+
+
+@pytest.mark.parametrize(
+    ("job", "before", "now", "is_outdated"),
+    [
+        (site_job(image="example.org/own:1"), [], ["dns@1"], True),
+        (site_job(plan_for(model=Model(script=Script(files={"train.py": "pass"})))), ["dns@1"], ["dns@2"], True),
+        (site_job(image="example.org/own:1"), ["dns@1", "proxy@1"], ["dns@1"], False),
+        (site_job(), [], ["dns@1"], False),
+    ],
+)
+def test_an_approval_of_own_code_does_not_cover_a_network_policy_that_is_accepted_later(job, before, now, is_outdated):
+    annotations = {naming.APPROVED: approval_digest(job), naming.APPROVER: "ann"}
+    status = {"approval": {"user": "ann", "time": "2026-03-04T12:00:00Z"}, "acceptedNetworkPolicies": before}
+    view = view_site_job(resource("brain", job, annotations=annotations) | {"status": status})
+    assert is_approval_outdated(view, job, now) == is_outdated

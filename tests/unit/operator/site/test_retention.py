@@ -1,17 +1,23 @@
 """When a trainer's volume is deleted, and when shared statistics are renewed."""
 
+import itertools
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.operator.made_up_statistics import statistics
 from tests.unit.operator.site import test_inspection as inspections
-from tests.unit.operator.site.conftest import Api, resource, site_job, stored
+from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, resource, site_job, stored
 from tests.unit.operator.site.test_reconciler import COMPLETE, reconciler, trainer
 from tests.unit.operator.site.test_sharing import COUNTS, sharing
 from tests.unit.operator.site.test_terms import offering
 
 from fedward_operator import naming
+from fedward_operator.conditions import StatusWriter
+from fedward_operator.kube.kinds import SITE_JOB
 from fedward_operator.site.inspection import basis_of, decide
+from fedward_operator.site.reconciler import SiteJobReconciler
 from fedward_operator.site.sharing import shared_of
 from fedward_protocol.datasets.inspection import OptOutCheck, Report
 
@@ -25,6 +31,7 @@ DECLINED = {naming.DECLINER: "ann"}
         (offering(), DECLINED, "PolicyAllows", True, None),
         (offering(until="2026-03-03"), {}, "PolicyAllows", True, None),
         (offering(namespaces=[]), {}, "PolicyAllows", False, None),
+        (offering(namespaces=[], until="2026-03-03"), {}, "NamespaceNotAllowed", True, None),
         (offering({"retentionDays": 10}), {}, "PolicyAllows", True, None),
         (offering({"retentionDays": 11}), {}, "PolicyAllows", False, 86_400),
         # An earlier release has recorded these, and kept the volume.
@@ -52,6 +59,26 @@ async def test_the_hospital_decides_when_a_completed_jobs_volume_goes(
     assert api.kinds("delete") == (["Job", "PersistentVolumeClaim"] if is_deleted else [])
     # The first delay may be that of writing the status.
     assert (delay_s and await site.reconcile("brain")) == again_s
+
+
+async def test_the_last_day_outlasts_its_dataset(caches):
+    api, now = Api(), NOW
+    writer = StatusWriter(api, SITE_JOB, caches.site_jobs, lambda: False, itertools.count(step=100).__next__)
+    site = SiteJobReconciler(api, caches, Ed25519PrivateKey.generate(), SETTINGS, lambda: now, writer)
+    caches.claims.put(stored({"metadata": {"namespace": "fedward", "name": naming.state("brain")}}))
+    status = {}
+    for rules in (offering(until="2026-03-04", approval="manual"), offering(name="other")):
+        caches.policies.put(resource("policy", rules))
+        for _ in range(2):  # the first may only delay the status
+            caches.site_jobs.put(resource("brain", site_job()) | {"status": status})
+            again_s = await site.reconcile("brain")
+        status = api.status()[1]
+    assert (again_s, api.kinds("delete")) == (12 * 3600, [])
+
+    now += timedelta(seconds=again_s)
+    caches.site_jobs.put(resource("brain", site_job()) | {"status": status})
+    await site.reconcile("brain")
+    assert api.kinds("delete") == ["PersistentVolumeClaim"]
 
 
 @pytest.mark.parametrize(

@@ -6,18 +6,19 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, policy, resource, site_job
+from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, plan_for, policy, resource, site_job
 
 from fedward_operator import naming
 from fedward_operator.api.policy import InspectedDataset, SharedDataset
 from fedward_operator.site import resources
 from fedward_operator.site.admission import admit
-from fedward_operator.site.audit import AuditTrail
+from fedward_operator.site.audit import AuditTrail, Backlog
 from fedward_operator.site.membership import offer_of
 from fedward_operator.site.sharing import shared_of, within_terms
-from fedward_operator.site.terms import risks, seconds_until_terms_end
-from fedward_operator.site.views import view_site_job
+from fedward_operator.site.terms import find_refusal, offered_until, risks
+from fedward_operator.site.views import view_policy, view_site_job
 from fedward_protocol import job_token
+from fedward_protocol.plan import Rounds
 
 CLIP = {"name": "normClip", "maxNorm": 1}
 
@@ -54,7 +55,7 @@ def test_a_token_has_the_datasets_privacy_and_ends_with_its_last_day():
     token = job_token.verify(base64.b64decode(files["job-token"]), key.public_key(), NOW, "north")
     assert (token.min_cases, len(token.required_filters), token.initial_job) == (7, 1, "earlier")
     assert token.expires == datetime(2026, 3, 6, tzinfo=UTC)
-    assert seconds_until_terms_end(site_job(), rules, NOW) == 36 * 3600
+    assert offered_until(job, rules) == token.expires
     assert base64.b64decode(files["cohort-key"]) == b"k" * 32
 
 
@@ -156,3 +157,49 @@ async def test_statistics_leave_only_once_they_are_recorded():
         assert trail.released(shared) == shared
     await trail.flush()
     assert [each.facts["shared"] for each in gateway.events] == [{"cases": 20}, {"cases": 21}]
+
+
+class Secrets(dict):
+    async def read(self, name):
+        return self.get(name, {})
+
+    async def write(self, name, files):
+        self[name] = files
+
+
+async def test_decisions_and_policies_that_wait_for_the_gateway_outlast_a_restart():
+    gateway, secrets = Gateway(), Secrets()
+    gateway.is_down = True
+    trail = AuditTrail(gateway.send, lambda: NOW, Backlog(secrets))
+    policies = [view_policy(resource("north", policy(approval=each))) for each in ("manual", "automatic")]
+    last = seen("Declined", 2, decliner="ann")
+    for each in (policies[0], policies[0], policies[1], policies[0]):
+        trail.record_policies([each], ["dns@1"])
+    trail.observe("brain", seen("PolicyAllows", 1, approver="bob"))
+    trail.observe("brain", last)
+    with pytest.raises(ConnectionError):
+        await trail.flush()
+    gateway.is_down = False
+
+    restarted = AuditTrail(gateway.send, lambda: NOW, Backlog(secrets))
+    restarted.observe("brain", last)
+    await restarted.flush()
+    await AuditTrail(gateway.send, lambda: NOW, Backlog(secrets)).flush()
+
+    assert [each.event for each in gateway.events] == [*["policy"] * 3, "approved", "withdrawn"]
+    approvals = [each.facts["policies"][0]["spec"]["approval"] for each in gateway.events[:3]]
+    assert approvals == ["manual", "automatic", "manual"]
+
+
+def test_a_refusal_from_before_a_restore_stands_until_somebody_approves():
+    job = view_site_job(resource("brain", site_job(), annotations={naming.DECLINED_BEFORE: "true"}))
+    assert (find_refusal(job)[0], find_refusal(replace(job, approver="bob"))) == ("Declined", None)
+
+
+def test_a_site_that_requires_secure_aggregation_admits_a_job_without_rounds_and_hides_its_size():
+    rules = policy(privacy={"requireSecureAggregation": True})
+    spec = site_job(plan_for(rounds=Rounds(count=0, quorum=1, deadline_s=60, grace_s=1)))
+    assert not hasattr(admit(spec, rules, "image", None, NOW), "reason")
+    key, job = Ed25519PrivateKey.generate(), view_site_job(resource("brain", spec))
+    files = resources.token_secret(job, spec, rules, "", key, SETTINGS, NOW)["data"]
+    assert job_token.verify(base64.b64decode(files["job-token"]), key.public_key(), NOW, "north").hides_training_cases
