@@ -29,8 +29,8 @@ from sklearn.preprocessing import StandardScaler
 from bench import Row
 from bench.accuracy import FEDWARD, cpu_seconds
 from bench.data_sets import hold_out_test_patients
+from bench.hospitals import read_plan
 from bench.noisy_scores import cost_of_noise
-from bench.paper import read_plan
 from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.pictures import pictures_of_scan

@@ -1,4 +1,4 @@
-"""The experiment of Li et al. (2019) with real institutions: together, pooled, each alone and each left out.
+"""Real institutions train together, pooled, each alone and each left out.
 
 `python -m bench hospitals DIR [OUT [ARMS [FIELD=VALUE...]]]` takes a folder with one data set for each hospital, in
 nnU-Net's layout. ARMS are shell patterns such as `plain,alone-*`. Fields such as `rounds.count=15` shorten the
@@ -31,7 +31,6 @@ from scipy import stats
 from bench import Row
 from bench.accuracy import FEDWARD, cpu_seconds
 from bench.data_sets import DATA_SETS, Sites, hospitals_in, of_hospitals
-from bench.paper import SHARING, read_plan
 from fedward_imaging.datasets.dataset import case_patients, divide
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.training.pretrained import find_weights
@@ -70,6 +69,15 @@ def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*", *field
     if not source or len(hospitals_in(Path(source))) < 2:
         sys.exit("name a folder with a data set for each hospital: python -m bench hospitals brain-tumour")
     return of_arms(of_hospitals(Path(source), folder / "data"), folder, wanted, settings)
+
+
+def filtered(**rule: object) -> dict[str, Any]:
+    """Return the settings of a job with one privacy filter."""
+    return {"privacy.filters": [rule]}
+
+
+def read_plan(run: Path) -> Plan:
+    return Plan.parse((run / "run/plan.json").read_bytes())
 
 
 def is_among(name: str, patterns: str) -> bool:
@@ -117,14 +125,14 @@ def arms(sites: Mapping[str, Path], folder: Path, settings: Mapping[str, Any]) -
     found[RELEASE] = Arm(sites, settings, releases.VERSIONS[RELEASE])
     found["pooled"] = Arm({"pooled": pool(sites, folder / "pooled-data")})
     found |= {f"alone-{name}": Arm({name: path}) for name, path in sites.items()}
-    found[SHARING.name] = Arm(sites, settings=SHARING.settings)
+    found["share-40"] = Arm(sites, filtered(name="percentile", keep=0.4))
     for absent in sites:
         others = {name: path for name, path in sites.items() if name != absent}
         found[f"without-{absent}"] = Arm(others)
     return found
 
 
-def pool(sites: Mapping[str, Path], folder: Path) -> Path:
+def pool(sites: Mapping[str, Path], folder: Path, seed: int = 0) -> Path:
     """Copy the hospitals' cases into one data set, which trains and validates on the same cases as they do."""
     if folder.exists():
         return folder
@@ -137,7 +145,7 @@ def pool(sites: Mapping[str, Path], folder: Path) -> Path:
                 (pooled / file.parent.name).mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(file, pooled / file.parent.name / f"{name}-{file.name}")
             found = find_cases(site)
-            parts = divide(site, found.cases, DATA, seed=0)
+            parts = divide(site, found.cases, DATA, seed=seed)
             for case, patient, part in zip(found.cases, case_patients(found, DATA), parts, strict=True):
                 patients[f"{name}-{case.name}"] = f"{name}-{patient}"
                 split[part].append(f"{name}-{case.name}")

@@ -1,173 +1,120 @@
 """The experiment of Li et al. (2019): thirteen unequal sites against pooled training, with and without privacy.
 
-`python -m bench paper DIR [OUT [EFFORT]]` takes any data set that Fedward reads. Run it again to resume. OUT (out/paper
-by default) gets the runs, `table.md` and `figure.svg`.
+`python -m bench paper DIR [OUT [ARMS]]` takes a data set in nnU-Net's layout, or a folder with one for each hospital.
+It has the test patients of `bench hospitals`. ARMS are shell patterns such as `pooled,share-*`. Run it again to resume.
+OUT (out/paper by default) gets the runs, `table.md` and `figure.svg`.
 """
 
 from __future__ import annotations
 
-import json
-import math
 import sys
-import tempfile
-from collections.abc import Iterator
-from dataclasses import asdict, dataclass, field
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from bench import Row
-from bench.accuracy import FEDWARD, TEST_SHARE, cpu_seconds, with_patients
+from bench.accuracy import with_patients
+from bench.data_sets import Sites, hold_out_test_patients, hospitals_in, of_hospitals
+from bench.hospitals import DATA, Arm, filtered, is_among, pool, result_of
 from bench.paper_report import Outcome, mean_dice, write_figure, write_table
+from bench.private_segmentation import ARMS as PRIVATE
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.dataset import case_patients, divide, read_case
-from fedward_imaging.datasets.discovery.layouts import find_cases, wanted_channels
-from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
-from fedward_imaging.segmentation.inference import segment
-from fedward_imaging.segmentation.networks import load_network
-from fedward_imaging.training.device import prepare_device
-from fedward_protocol.plan import Data, Plan
+from fedward_imaging.datasets.dataset import case_patients
+from fedward_imaging.datasets.discovery.layouts import find_cases
 
-SHARES = (77, 32, 30, 20, 18, 13, 11, 11, 9, 7, 6, 5, 3)
-"""Training cases of the paper's institutions."""
+SHARES = (24, 11, 7, 7, 6, 5, 5, 5, 4, 4, 3, 3, 3)
+"""The sites' relative numbers of patients. As in the paper, the largest has about three tenths of all."""
+SMALL_SITE = 5
+"""The place in `SHARES` of the small site that trains alone."""
 
 
 @dataclass(frozen=True)
-class Arm:
-    """One row of the table.
+class Training:
+    """One row of the table. The automatic configuration chooses everything but its `settings`."""
 
-    Attributes:
-        sites: pattern of its data folders.
-        trains_longer: whether it gets twice the epochs of pooled training, as federated training needed in the paper.
-    """
-
-    name: str
     title: str
-    sites: str = "sites/*"
+    settings: Mapping[str, Any] = field(default_factory=dict)
     seeds: int = 1
-    trains_longer: bool = True
-    settings: dict[str, Any] = field(default_factory=dict)
 
 
-def filtered(**rule: object) -> dict[str, Any]:
-    return {"privacy.filters": [rule]}
+TRAININGS = {
+    "pooled": Training("all scans in one place", seeds=2),
+    "federated": Training("13 sites", seeds=2),
+    "largest": Training("the largest site alone"),
+    "small": Training("a small site alone"),
+    "share-40": Training("13 sites, sharing 40 %", filtered(name="percentile", keep=0.4)),
+    "share-10": Training("13 sites, sharing 10 %", filtered(name="percentile", keep=0.1)),
+    "svt": Training("13 sites, sparse vector technique", filtered(name="svt", keep=0.4, clip=0.01)),
+    "private": Training("13 sites, ε = 8", PRIVATE["automatic"]),
+    "shared-noise": Training("13 sites, ε = 8, shared noise", PRIVATE["shared"]),
+}
+TARGETS = {
+    "federated": ("pooled", 0.015),
+    "share-40": ("federated", 0.01),
+    "share-10": ("federated", 0.03),
+    "svt": ("federated", 0.05),
+}
+"""For a training: the one to compare it with, and the most Dice that it may lose."""
 
 
-POOLED = Arm("pooled", "pooled", "whole/north", seeds=3, trains_longer=False)
-FEDERATED = Arm("federated", "federated, 13 sites", seeds=3)
-LARGEST = Arm("largest", "the largest site alone", "sites/north", trains_longer=False)
-SMALL = Arm("small", "a small site alone", "sites/site-10", trains_longer=False)
-SHARING = Arm("share-40", "sharing 40 %", settings=filtered(name="percentile", keep=0.4))
-ARMS = (
-    POOLED,
-    FEDERATED,
-    LARGEST,
-    SMALL,
-    SHARING,
-    Arm("share-10", "sharing 10 %", settings=filtered(name="percentile", keep=0.1)),
-    Arm("svt", "sparse vector technique, 40 %", settings=filtered(name="svt", keep=0.4, clip=0.01)),
-    Arm("dp-sgd", "DP-SGD, ε = 8", trains_longer=False, settings={"training.differentialPrivacy.targetEpsilon": 8}),
-)
-
-
-def rows(source: str = "", out: str = "out/paper", effort: str = "quick") -> Iterator[Row]:
-    if not source or not Path(source).is_dir():
-        sys.exit("name the folder of a data set: python -m bench paper Task04_Hippocampus")
+def rows(source: str = "", out: str = "out/paper", wanted: str = "*") -> Iterator[Row]:
     folder = Path(out).resolve()
-    prepare(Path(source).resolve(), folder, effort)
+    hospitals = _hospitals(Path(source), folder / "data") if source else {}
+    if not hospitals:
+        sys.exit("name a data set, or a folder with one for each hospital: python -m bench paper brain-tumour")
+    sites = deal(hospitals, folder / "sites")
     outcomes: dict[str, list[Outcome]] = {}
-    for seed in range(max(arm.seeds for arm in ARMS)):
-        for arm in (each for each in ARMS if seed < each.seeds):
-            outcome = outcome_of(arm, seed, folder, effort)
-            outcomes.setdefault(arm.title, []).append(outcome)
-            write_table(outcomes, POOLED.title, folder / "table.md")
-            write_figure(outcomes, folder / "figure.svg")
-            yield Row(f"Dice: {arm.title}, seed {seed}", mean_dice([outcome]))
+    for name, training in TRAININGS.items():
+        for seed in range(training.seeds):
+            run = f"{name}-{seed}"
+            if is_among(name, wanted) or is_among(run, wanted) or (folder / f"{run}.json").exists():
+                arm = Arm(_sites_of(name, sites, folder, seed), {"seed": seed, **training.settings})
+                result = result_of(run, arm, folder, hospitals)
+                dice = {f"{site}-{who}": each for site, own in result["dice"].items() for who, each in own.items()}
+                outcomes.setdefault(name, []).append(Outcome(result["seconds"], dice))
+                yield Row(f"Dice: {training.title}, seed {seed}", mean_dice(outcomes[name][-1:]))
 
-    dice = {title: mean_dice(runs) for title, runs in outcomes.items()}
-    yield Row("federated to pooled", dice[FEDERATED.title] / dice[POOLED.title], "x", 0.99, at_least=True)
-    for arm in (LARGEST, SMALL):
-        yield Row(f"federated minus {arm.title}", dice[FEDERATED.title] - dice[arm.title], "", 0, at_least=True)
-    yield Row("cost of sharing 40 %", dice[FEDERATED.title] - dice[SHARING.title], "", 0.01)
-
-
-def prepare(source: Path, folder: Path, effort: str) -> None:
-    """Write the test set, the pooled set and the sites. Pooled and federated runs train on the same cases."""
-    origin = json.dumps({"source": str(source), "effort": effort})
-    if (folder / "data").exists():
-        begun = (folder / "data/origin.json").read_text()
-        if begun != origin:
-            sys.exit(f"{folder} was begun with {begun}; name another folder after the data set")
-        return
-    folder.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=folder) as scratch:
-        data = Path(scratch, "data")
-        split_dataset(with_patients(source, Path(scratch)), data / "whole", sites=1, test=TEST_SHARE)
-        pooled = data / POOLED.sites
-        cases = find_cases(pooled).cases
-        split: dict[str, list[str]] = {"training": [], "validation": []}
-        for case, side in zip(cases, divide(pooled, cases, Data(dataset="data"), seed=0), strict=True):
-            split[side].append(case.name)
-        (pooled / "split.json").write_text(json.dumps(split))
-        split_dataset(pooled, data / "sites", shares=SHARES)
-        (data / "origin.json").write_text(origin)
-        data.rename(folder / "data")
+    titled = {TRAININGS[name].title: runs for name, runs in outcomes.items()}
+    write_table(titled, TRAININGS["federated"].title, folder / "table.md")
+    write_figure(titled, folder / "figure.svg")
+    for name, (reference, most) in TARGETS.items():
+        if name in outcomes and reference in outcomes:
+            loss = mean_dice(outcomes[reference]) - mean_dice(outcomes[name])
+            yield Row(f"Dice: {reference} minus {name}", loss, "", most)
 
 
-def outcome_of(arm: Arm, seed: int, folder: Path, effort: str) -> Outcome:
-    """Train and test, or return what an earlier call stored."""
-    run = folder / f"{arm.name}-{seed}"
-    stored = run.with_suffix(".json")
-    if stored.exists():
-        return Outcome(**json.loads(stored.read_text()))
-    sites = sorted((folder / "data").glob(arm.sites))
-    settings = {"seed": seed, "model.auto.effort": effort} | arm.settings
-    if arm.trains_longer:
-        settings |= twice_the_epochs(read_plan(folder / f"{POOLED.name}-0"), len(sites))
-    options = [f"--site={site.name}={site}" for site in sites]
-    options += [f"--set={name}={json.dumps(value)}" for name, value in settings.items()]
-    cpu_seconds(*FEDWARD, "run", *options, "--out", run)
-
-    plan = read_plan(run)
-    result = json.loads((run / "result.json").read_text())
-    cases = sum(site["trainingCases"] for site in result["sites"])
-    epochs = plan.training.local_epochs
-    if plan.training.local_steps:
-        epochs = plan.training.local_steps * plan.training.batch_size * len(sites) / cases
-    outcome = Outcome(cases, epochs * result["roundsDone"], dice_by_patient(run, folder / "data/whole/test"))
-    unfinished = run.with_suffix(".tmp")
-    unfinished.write_text(json.dumps(asdict(outcome)))
-    unfinished.replace(stored)
-    return outcome
+def deal(hospitals: Sites, folder: Path) -> Sites:
+    """Divide the hospitals' patients into the sites of `SHARES`, in that order. No site mixes two hospitals."""
+    patients = {name: len(set(case_patients(find_cases(path), DATA))) for name, path in hospitals.items()}
+    room = {name: sum(SHARES) * count / sum(patients.values()) for name, count in patients.items()}
+    places: dict[str, list[int]] = {}
+    for place, share in enumerate(SHARES):
+        roomiest = max(room, key=room.__getitem__)
+        room[roomiest] -= share
+        places.setdefault(roomiest, []).append(place)
+    sites = {}
+    for name, own in places.items():
+        if not (folder / name).exists():
+            split_dataset(hospitals[name], folder / name, shares=[SHARES[place] for place in own])
+        by_size = sorted(hospitals_in(folder / name), key=lambda site: (-len(find_cases(site).cases), site))
+        sites |= {
+            place: (f"{name}{number}", site) for number, (place, site) in enumerate(zip(own, by_size, strict=True), 1)
+        }
+    return dict(sites[place] for place in sorted(sites))
 
 
-def twice_the_epochs(pooled: Plan, sites: int) -> dict[str, int]:
-    """Return settings for twice as many rounds, in each of which the sites share the work of a pooled round."""
-    rounds = {"rounds.count": 2 * pooled.rounds.count}
-    if pooled.training.local_steps:
-        return rounds | {"training.localSteps": max(1, math.floor(pooled.training.local_steps / sites))}
-    return rounds | {"training.localEpochs": pooled.training.local_epochs}
+def _hospitals(source: Path, folder: Path) -> Sites:
+    if not (source / "dataset.json").exists():
+        return of_hospitals(source, folder)
+    if not (folder / "site").exists():
+        source = with_patients(source, folder)
+    return {"site": hold_out_test_patients(source, folder / "site")}
 
 
-def read_plan(run: Path) -> Plan:
-    return Plan.parse((run / "run/plan.json").read_bytes())
-
-
-def dice_by_patient(run: Path, test: Path) -> dict[str, float]:
-    """Return each test patient's mean Dice over cases and regions, on the scans' own grids."""
-    plan = read_plan(run)
-    device, _ = prepare_device()
-    network = load_network(plan, run / "model.safetensors").to(device)
-    folder = find_cases(test)
-    scores: dict[str, list[float]] = {}
-    for case, patient in zip(folder.cases, case_patients(folder, plan.data), strict=True):
-        scan = read_case(folder, case, wanted_channels(plan.data))
-        labels, parts = label_parts(scan, folder, plan)
-        segmentation = segment(network, scan.image, scan.affine, plan)
-        for index, belongs in enumerate(parts.T):
-            truth = belongs[labels] == INSIDE
-            found = segmentation.mask(index) & (belongs[labels] != UNKNOWN)
-            if total := truth.sum() + found.sum():
-                scores.setdefault(patient, []).append(2 * (truth & found).sum() / total)
-    return {patient: float(np.mean(values)) for patient, values in scores.items()}
+def _sites_of(training: str, sites: Sites, folder: Path, seed: int) -> Sites:
+    if training == "pooled":
+        return {"pooled": pool(sites, folder / f"pooled-data-{seed}", seed)}
+    if training in ("largest", "small"):
+        return dict([list(sites.items())[0 if training == "largest" else SMALL_SITE]])
+    return sites

@@ -14,10 +14,9 @@ from scipy import stats
 
 @dataclass(frozen=True)
 class Outcome:
-    """A finished run: its training cases, how often it used each, and the Dice of each test patient."""
+    """A finished run: its CPU time, and the Dice of each test patient."""
 
-    cases: int
-    epochs: float
+    seconds: float
     dice: dict[str, float]
 
 
@@ -33,16 +32,17 @@ def mean_dice(runs: Sequence[Outcome]) -> float:
 
 def write_table(outcomes: Mapping[str, Sequence[Outcome]], reference: str, path: Path) -> None:
     """Write Markdown. The interval is Student's, over the paired differences of the test patients."""
-    lines = [f"| training | cases | epochs | Dice | each seed | minus {reference} (95 % interval) |", "|---" * 6 + "|"]
-    baseline = by_patient(outcomes[reference])
+    lines = [f"| training | CPU minutes | Dice | each seed | minus {reference} (95 % interval) |", "|---" * 5 + "|"]
+    baseline = by_patient(outcomes.get(reference, ()))
     for title, runs in outcomes.items():
         seeds = ", ".join(f"{mean_dice([run]):.3f}" for run in runs) if len(runs) > 1 else ""
         difference = ""
-        if title != reference:
+        if baseline and title != reference:
             pairs = [dice - baseline[name] for name, dice in by_patient(runs).items() if name in baseline]
             low, high = stats.ttest_1samp(pairs, 0).confidence_interval()
             difference = f"{np.mean(pairs):+.3f} ({low:+.3f} to {high:+.3f})"
-        cells = (title, str(runs[0].cases), f"{runs[0].epochs:.0f}", f"{mean_dice(runs):.3f}", seeds, difference)
+        minutes = np.mean([run.seconds for run in runs]) / 60
+        cells = (title, f"{minutes:.0f}", f"{mean_dice(runs):.3f}", seeds, difference)
         lines.append(f"| {' | '.join(cells)} |")
     path.write_text("\n".join(lines) + "\n", encoding="utf-8")
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from hack import releases
 
 from bench import Row
-from bench.paper import read_plan
+from bench.hospitals import read_plan
 from fedward_imaging.segmentation.ballot import Ballot
 from fedward_imaging.segmentation.cases import load_cases
 from fedward_imaging.segmentation.networks import load_network
