@@ -98,9 +98,8 @@ def deal(hospitals: Sites, folder: Path) -> Sites:
         if not (folder / name).exists():
             split_dataset(hospitals[name], folder / name, shares=[SHARES[place] for place in own])
         by_size = sorted(hospitals_in(folder / name), key=lambda site: (-len(find_cases(site).cases), site))
-        sites |= {
-            place: (f"{name}{number}", site) for number, (place, site) in enumerate(zip(own, by_size, strict=True), 1)
-        }
+        for number, site in enumerate(by_size):
+            sites[own[number]] = (f"{name}{number + 1}", site)
     return dict(sites[place] for place in sorted(sites))
 
 

@@ -84,6 +84,9 @@ class Capability(Enum):
     ANCESTORS = Requirement((0, 6), Provider.BOTH, "a record of the jobs that trained model.initial")
     COARSE_PROFILE = Requirement((0, 6), Provider.BOTH, "a coarse scan profile", "training.coarseProfile", bool)
     PROBE = Requirement((0, 6), Provider.BOTH, f"a {DINOV2_PROBE}", "model.network.name", lambda it: it == DINOV2_PROBE)
+    LOGIT_SCALE = Requirement((0, 6), Provider.TRAINER, "a factor on its logits", "model.network.args.logit_scale")
+    UPDATE_RMS = Requirement((0, 6), Provider.BOTH, "updates of a fixed size", "training.updateRms")
+    SERVER_SCHEDULE = Requirement((0, 6), Provider.BOTH, "a schedule at the server", "aggregation.serverSchedule")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a spec, as camelCase JSON, uses the `field` of this capability."""

@@ -26,6 +26,7 @@ NETWORK_ARGUMENTS = frozenset(
         "in_channels",
         "kernel_size",
         "linear",
+        "logit_scale",
         "mirror_axis",
         "norm_name",
         "out_channels",

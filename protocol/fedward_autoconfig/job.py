@@ -14,7 +14,7 @@ from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.pool import pool_sites
 from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Training
+from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Privacy, Training
 from fedward_protocol.tasks import TaskName, task_of_job
 
 
@@ -89,6 +89,7 @@ def _check(draft: Draft) -> None:
         "data": Data,
         "training": Training,
         "evaluation": Evaluation,
+        "privacy": Privacy,
     }
     for field, section in sections.items():
         if draft.get(field) is None:

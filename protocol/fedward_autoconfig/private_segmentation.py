@@ -30,6 +30,7 @@ _FIELDS_OF_OTHER_NETWORKS = (
     "training.channelDropout",
     "training.optimizer.lr",
     "training.patch",
+    "training.updateRms",
 )
 _UNET_PARAMETERS = 500_000
 _ROUNDS = 40

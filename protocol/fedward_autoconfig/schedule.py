@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, replace
+from statistics import NormalDist
 
+from fedward_autoconfig import sparse_vector
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.geometry import Geometry
 from fedward_autoconfig.growth import only_refines
@@ -12,6 +15,7 @@ from fedward_autoconfig.networks import FULL_FILTERS
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.scores import choose_score_noise
 from fedward_autoconfig.transfers import ASSUMED_MBPS, affordable_rounds, choose_encoding
+from fedward_protocol.plan import Percentile
 from fedward_protocol.plan.model import MOBILENET_UNET
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tasks import SEGMENTATION
@@ -46,8 +50,14 @@ _WORK_PER_CASE = 2e8
 _MOST_EPOCHS = 1000
 _MOST_RATE = 5e-3
 _MOST_MOMENTUM = 0.6
+_MOST_SHARING_RATE = 2
 _MOMENTUM_ROUNDS = 15
 """In fewer rounds, momentum at the server has no time to settle."""
+_MANY_SITES = 5
+"""From this many effective sites on, momentum at the server no longer makes up for averaging."""
+_MANY_SITES_WORK = 1.3
+"""The factor on the budget of many sites, each of which takes few steps."""
+_MANY_SITES_LOGIT_SCALE = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +72,9 @@ class _Recipe:
         round_steps: Fewest steps of the largest site in a round.
         work_per_second: The speed of a slow machine, in the unit of `Topology.work`. It sets a round's deadline.
         longest_round: Most steps of all sites in a round, so that enough rounds are left for momentum at the server.
+        prefers_epochs: Whether each site works in proportion to its cases, if a round is long enough for that.
+        work: The factor on the budget of a quick training.
+        encoder_rate: The learning rate of a pretrained MobileNet.
     """
 
     learning_rate: float
@@ -71,10 +84,21 @@ class _Recipe:
     round_steps: int
     work_per_second: float
     longest_round: float = math.inf
+    prefers_epochs: bool = False
+    work: float = 1.0
+    encoder_rate: float = 2e-3
 
 
 _RECIPES = {
-    "quick": _Recipe(learning_rate=5e-3, decay="cosine", passes=100, rounds=30, round_steps=20, work_per_second=3e9),
+    "quick": _Recipe(
+        learning_rate=5e-3,
+        decay="cosine",
+        passes=100,
+        rounds=30,
+        round_steps=20,
+        work_per_second=3e9,
+        prefers_epochs=True,
+    ),
     "full": _Recipe(
         learning_rate=1e-3, decay="polynomial", passes=3000, rounds=500, round_steps=50, work_per_second=5e11
     ),
@@ -84,11 +108,17 @@ _RECIPES = {
 def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
     recipe = _RECIPES[draft.effort]
-    if draft.is_quick and _uses_muon(draft):
-        longest = _affordable_steps(draft, geometry) / _MOMENTUM_ROUNDS
-        recipe = replace(recipe, round_steps=_MUON_ROUND_STEPS, longest_round=longest)
     samples = draft.training_samples(pool.sites.values())
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
+    if _has_sparse_vector(draft):
+        _choose_logit_scale(draft, sparse_vector.LOGIT_SCALE)
+        recipe = replace(recipe, decay="constant", rounds=sparse_vector.ROUNDS, round_steps=1, prefers_epochs=False)
+    elif draft.is_quick and _uses_muon(draft):
+        longest = _affordable_steps(draft, geometry) / _MOMENTUM_ROUNDS
+        recipe = replace(recipe, round_steps=_MUON_ROUND_STEPS, longest_round=longest)
+        if _has_many_sites(draft, samples):
+            _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
+            recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_rate=2 * recipe.encoder_rate)
 
     total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples))
     choose_encoding(draft, geometry)
@@ -103,7 +133,10 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     # A MobileNet was slower in bfloat16.
     if draft.is_quick and draft.get("training.amp") is not False and draft.get("model.network.name") != MOBILENET_UNET:
         draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
-    _choose_aggregation(draft, samples, steps, rounds)
+    if _has_sparse_vector(draft):
+        sparse_vector.choose_sparse_vector(draft, samples, rounds)
+    else:
+        _choose_aggregation(draft, samples, steps, rounds)
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
@@ -119,12 +152,35 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     draft.choose("rounds.deadline", f"{hours}h", f"ample for a round even if all sites share one slow {machine}")
 
 
+def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
+    """Return whether so many sites share the budget that the rules make up for their few consecutive steps.
+
+    A site with a small weight in the average counts for less than one site (Kish's effective sample size).
+    """
+    return (
+        draft.can_use(Capability.LOGIT_SCALE)
+        and draft.get("model.initial") is None
+        and sum(samples) ** 2 >= _MANY_SITES * sum(count**2 for count in samples)
+    )
+
+
+def _has_sparse_vector(draft: Draft) -> bool:
+    return _starts_from_mobilenet(draft) and sparse_vector.suits_sparse_vector(draft)
+
+
+def _choose_logit_scale(draft: Draft, scale: int) -> None:
+    reason = "each site takes few steps, in which the network could not otherwise learn confident predictions"
+    draft.choose("model.network.args.logit_scale", scale, reason)
+
+
 def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int) -> tuple[float, str]:
     """Return the steps of all sites in the whole job, and what limits them."""
     epoch = samples / geometry.batch_size
     limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
     if draft.is_quick:
-        limits.append((_affordable_steps(draft, geometry), "the budget of a short training on two CPU cores"))
+        limits.append(
+            (recipe.work * _affordable_steps(draft, geometry), "the budget of a short training on two CPU cores")
+        )
     else:
         limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
     if draft.is_private:
@@ -154,7 +210,7 @@ def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], 
             uses_epochs = total_steps >= 5 * sum(epoch_steps)
             reason = "the patients of small and of large sites are used equally often"
         else:
-            uses_epochs = draft.is_quick and epochs >= 1 / 3
+            uses_epochs = recipe.prefers_epochs and epochs >= 1 / 3
             reason = "each site works in proportion to its cases, and the models are averaged often"
         most_epochs = int(min(recipe.longest_round / sum(epoch_steps), _MOST_EPOCHS))
         if uses_epochs and most_epochs:
@@ -181,7 +237,7 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
     elif _starts_from_mobilenet(draft):
         reason = "larger steps erase what the encoder has learnt; the decoder gets twice this rate"
-        draft.choose("training.optimizer.lr", 2e-3, reason)
+        draft.choose("training.optimizer.lr", recipe.encoder_rate, reason)
     elif only_refines(draft) or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
     elif (narrowing := _narrowing(draft)) > 1:
@@ -190,7 +246,12 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
     else:
         draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
     draft.choose("training.optimizer.weightDecay", 0.01 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
-    draft.choose("training.optimizer.schedule", recipe.decay, "small last steps let the sites' models converge")
+    reason = (
+        "the server shortens the steps"
+        if recipe.decay == "constant"
+        else "small last steps let the sites' models converge"
+    )
+    draft.choose("training.optimizer.schedule", recipe.decay, reason)
 
 
 def _starts_from_mobilenet(draft: Draft) -> bool:
@@ -198,9 +259,9 @@ def _starts_from_mobilenet(draft: Draft) -> bool:
 
 
 def _uses_muon(draft: Draft) -> bool:
-    """Return whether the job trains a pretrained MobileNetUNet without noise, and names no optimiser but Muon."""
+    """Return whether a pretrained MobileNetUNet trains with no noise but that of `svt`, and no optimiser but Muon."""
     is_open = draft.get("training.optimizer.name") in (None, "Muon")
-    return is_open and _starts_from_mobilenet(draft) and not draft.has_noise
+    return is_open and _starts_from_mobilenet(draft) and (not draft.has_noise or _has_sparse_vector(draft))
 
 
 def _narrowing(draft: Draft) -> float:
@@ -228,7 +289,21 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     momentum = round(min(1 - mean_steps / sum(steps), _MOST_MOMENTUM), 1)
     if momentum > 0:
         reason = "averaging shortens the progress of a round; momentum makes up for it"
-        draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, reason)
+        rule = {"algorithm": "FedAvgM", "serverMomentum": momentum}
+        if _uses_muon(draft) and (rate := _sharing_rate(draft)) > 1:
+            rule["serverLearningRate"] = rate
+            reason += ", and the server's rate for the values that the filter percentile drops"
+        draft.choose("aggregation", rule, reason)
+
+
+def _sharing_rate(draft: Draft) -> float:
+    """Return the factor that restores the length of normally distributed values after the filter `percentile`."""
+    filters = [each for each in draft.get("privacy.filters") or () if each.get("name") == "percentile"]
+    keep = min((Percentile.model_validate(each).keep for each in filters), default=1.0)
+    normal = NormalDist()
+    smallest_kept = -normal.inv_cdf(keep / 2)
+    kept_squares = keep + 2 * smallest_kept * normal.pdf(smallest_kept)
+    return round(min(1 / math.sqrt(kept_squares), _MOST_SHARING_RATE), 1)
 
 
 def _evaluation_work(draft: Draft, pool: Pool, geometry: Geometry) -> float:

@@ -11,6 +11,7 @@ from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimens
 from fedward_autoconfig.magnification import at_one_size, differs_in_resolution
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.resolution import Grid, ceilings, trained_labels
+from fedward_autoconfig.sparse_vector import suits_sparse_vector
 from fedward_autoconfig.topology import Size
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan.base import LONGEST_SIDE
@@ -78,8 +79,8 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
         return False
     if not draft.can_use(Capability.SLICE_NETWORKS):
         return False
-    # Noise on millions of parameters would erase the pretraining.
-    if draft.has_noise and not _trains_only_a_head(draft, pool):
+    # Noise on millions of parameters would erase the pretraining, unless the server limits it.
+    if draft.has_noise and not (_trains_only_a_head(draft, pool) or suits_sparse_vector(draft)):
         return False
     if not draft.is_quick and (draft.has_noise or not draft.has_pretrained):
         return False

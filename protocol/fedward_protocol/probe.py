@@ -40,6 +40,7 @@ def conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:
         "model.trainable": model.trainable,
         "training.channelDropout": training.channel_dropout,
         "training.augmentation": training.augmentation,
+        "training.updateRms": training.update_rms,
         "training.localSteps": (training.local_steps or 1) > 1,
     }
     cause = f"a {DINOV2_PROBE} trains its whole head with one step in a round, on features that never change"

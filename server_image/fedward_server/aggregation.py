@@ -357,8 +357,9 @@ def aggregate_round(
     # Sites of earlier releases send noise or masks for these, and others nothing.
     unshared = unshared_tensors(model.layout, plan.model)
     directions = Directions(model.layout, trained, sorted(update.site for update in updates))
+    rule = plan.aggregation
     made = aggregate(
-        plan.aggregation,
+        rule.in_round(round_number, plan.rounds.count) if isinstance(rule, FedAvgM) else rule,
         [replace(update, values=Without(update.values, unshared)) for update in updates],
         model,
         [TensorFile(path) for path in models.moment_paths(round_number - 1, count if round_number > 1 else 0)],

@@ -5,6 +5,7 @@ A delivered bundle contains a copy of this file, so it imports only PyTorch and 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -53,6 +54,8 @@ class MobileNetUNet(SliceNetwork):
         out_channels: the number of logits per voxel.
         slice_axis: the axis along which a volume is segmented slice by slice.
         mirror_axis: outside training, the logits are the mean over the image and its mirror image along this axis.
+        logit_scale: a fixed factor on the logits. An adaptive optimiser moves a weight by at most its learning rate in
+            a step, so a training of few consecutive steps needs it to reach confident predictions.
     """
 
     first_kernel = "conv_stem.weight"
@@ -64,8 +67,12 @@ class MobileNetUNet(SliceNetwork):
         out_channels: int,
         slice_axis: int = 2,
         mirror_axis: int | None = None,
+        logit_scale: float = 1.0,
     ) -> None:
         super().__init__(spatial_dims, slice_axis, mirror_axis)
+        if not 0 < logit_scale < math.inf:
+            raise ValueError("logit_scale must be a number above 0")
+        self.logit_scale = float(logit_scale)
         self.encoder = _Encoder(in_channels)
         beside = [stage[-1].width for stage in _STAGES[: len(_DECODER_WIDTHS)]]
         below = [*_DECODER_WIDTHS[1:], _STAGES[-1][-1].width]
@@ -75,6 +82,8 @@ class MobileNetUNet(SliceNetwork):
         self.head = nn.Conv2d(finest, out_channels, kernel_size=1)
         self.subpixels = nn.Conv2d(finest, 4 * out_channels, kernel_size=1, bias=False)
         nn.init.zeros_(self.subpixels.weight)
+        with torch.no_grad():  # the first logits would otherwise be confident and random
+            self.head.weight /= math.sqrt(logit_scale)
 
     def _segment(self, pictures: torch.Tensor) -> torch.Tensor:
         half, quarter, eighth, _, features = self.encoder(pictures)
@@ -82,7 +91,7 @@ class MobileNetUNet(SliceNetwork):
         features = self.decoder[1](features, quarter)
         features = self.decoder[0](features, half, self.detail(pictures))
         smooth: torch.Tensor = interpolate(self.head(features).contiguous(), scale_factor=2.0, mode="bilinear")
-        return smooth + pixel_shuffle(self.subpixels(features).contiguous(), 2)
+        return self.logit_scale * (smooth + pixel_shuffle(self.subpixels(features).contiguous(), 2))
 
 
 class _Encoder(nn.Module):

@@ -95,7 +95,8 @@ def initialise(network: torch.nn.Module, plan: Plan) -> None:
     if not isinstance(network, SliceNetwork):
         return
     assert network.head.bias is not None
-    torch.nn.init.constant_(network.head.bias[-len(region_names(plan.data)) :], _FIRST_LOGIT)
+    scale = network.logit_scale if isinstance(network, MobileNetUNet) else 1
+    torch.nn.init.constant_(network.head.bias[-len(region_names(plan.data)) :], _FIRST_LOGIT / scale)
     name = plan.model.network and plan.model.network.pretrained
     if name and plan.model.initial is None and not plan.model.is_probe:
         _load_encoder(network, find_weights(PRETRAINED[name]))

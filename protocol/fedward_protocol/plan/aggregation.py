@@ -11,8 +11,10 @@ from pydantic import (
     model_validator,
 )
 
-from fedward_protocol.plan.base import Frozen
+from fedward_protocol.plan.base import Frozen, is_unset
+from fedward_protocol.plan.schedules import Schedule, decay
 
+MOST_SERVER_RATE = 10
 _SLACK = 1e-9  # 1 / 0.1 may come out a hair above 10, and means 10
 
 
@@ -66,7 +68,18 @@ class FedAvgM(_WeightedMean):
     server_momentum: Annotated[
         float, Field(ge=0, lt=1, description="Share of the last step that the next one keeps")
     ] = 0.9
-    server_learning_rate: Annotated[float, Field(gt=0, le=10, description="Factor on the averaged update")] = 1.0
+    server_learning_rate: Annotated[
+        float, Field(gt=0, le=MOST_SERVER_RATE, description="Factor on the averaged update")
+    ] = 1.0
+    server_schedule: (
+        Annotated[Schedule, Field(description="How serverLearningRate falls over all rounds; constant if left out")]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+
+    def in_round(self, round_number: int, rounds: int) -> FedAvgM:
+        """Return the rule with the learning rate of a round, 1 to `rounds`."""
+        rate = self.server_learning_rate * decay(self.server_schedule or "constant", round_number, rounds)
+        return self.model_copy(update={"server_learning_rate": rate, "server_schedule": None})
 
 
 class _Adaptive(_WeightedMean):

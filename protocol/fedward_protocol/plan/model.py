@@ -132,6 +132,10 @@ class Model(Frozen):
         description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
     )
 
+    def is_local(self, tensor: str) -> bool:
+        """Return whether a tensor stays at the site."""
+        return any(fnmatchcase(tensor, pattern) for pattern in self.local)
+
     def may_change(self, tensor: str) -> bool:
         """Return whether training may change a tensor: it is trainable, or stays at the site."""
         return any(fnmatchcase(tensor, pattern) for pattern in (*(self.trainable or ("*",)), *self.local))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from typing import Annotated, Literal
 
 from pydantic import (
@@ -12,6 +11,7 @@ from pydantic import (
 
 from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, RegionName, Voxels, is_unset
+from fedward_protocol.plan.schedules import Schedule, decay
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
 
@@ -25,19 +25,13 @@ class Optimizer(Frozen):
     lr: Annotated[float, Field(gt=0, le=10, description="Learning rate")] = 1e-4
     weight_decay: Annotated[float, Field(ge=0, le=1, description="Weight decay")] = 0.0
     schedule: Annotated[
-        Literal["constant", "cosine", "polynomial"],
+        Schedule,
         Field(description="How the learning rate falls over all rounds; polynomial is nnU-Net's (1 - t)^0.9"),
     ] = "constant"
 
     def rate(self, round_number: int, rounds: int) -> float:
         """Return the learning rate of a round, 1 to `rounds`."""
-        elapsed = (round_number - 1) / rounds if rounds else 0.0
-        factors: dict[str, float] = {
-            "constant": 1.0,
-            "cosine": (1 + math.cos(math.pi * elapsed)) / 2,
-            "polynomial": (1 - elapsed) ** 0.9,
-        }
-        return self.lr * factors[self.schedule]
+        return self.lr * decay(self.schedule, round_number, rounds)
 
 
 class SharedNoise(Frozen):
@@ -307,6 +301,18 @@ class Training(Frozen):
                 max_length=MOST_REGIONS,
                 description="Regions that are always one piece; the model keeps only their largest connected "
                 "component if that improves the sites' validation Dice",
+            ),
+            AppliesTo(SEGMENTATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    update_rms: (
+        Annotated[
+            float,
+            Field(
+                gt=0,
+                description="Root mean square to which a site scales each update before the privacy filters, so "
+                "that a filter's noise does not drown small updates; if left out, updates are not scaled",
             ),
             AppliesTo(SEGMENTATION),
         ]

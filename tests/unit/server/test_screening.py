@@ -71,9 +71,9 @@ def test_the_norm_omits_statistics_and_local_tensors_and_does_not_overflow(tmp_p
 class Rounds:
     """Aggregates made-up updates of one tensor, without a network."""
 
-    def __init__(self, folder, sites, size):
-        planned = PLAN.rounds.model_copy(update={"count": 99})
-        self.state = begin(PLAN.model_copy(update={"sites": sites, "rounds": planned}))
+    def __init__(self, folder, sites, size, count=99, **changes):
+        planned = PLAN.rounds.model_copy(update={"count": count})
+        self.state = begin(PLAN.model_copy(update={"sites": sites, "rounds": planned, **changes}))
         self.folder, self.models = folder, Models(folder / "models")
         write_tensors(folder / "initial", {"w": np.zeros(size, "f4")})
         self.record(events.ModelMade(at=0, model=self.models.adopt(folder / "initial"), seconds=0, shares={}))

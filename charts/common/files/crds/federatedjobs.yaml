@@ -711,6 +711,12 @@ spec:
                     items:
                       type: string
                       pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
+                  updateRms:
+                    type: number
+                    description: 'Root mean square to which a site scales each update before the privacy filters, so that
+                      a filter''s noise does not drown small updates; if left out, updates are not scaled. Task: segmentation'
+                    minimum: 0
+                    exclusiveMinimum: true
                   fitWindows:
                     type: boolean
                     description: 'Whether scoring and prediction skip a scan''s blank margin, and give a slice network fewer
@@ -824,6 +830,13 @@ spec:
                     maximum: 1
                     exclusiveMaximum: true
                     description: Share of the last step that the next one keeps
+                  serverSchedule:
+                    type: string
+                    enum:
+                    - constant
+                    - cosine
+                    - polynomial
+                    description: How serverLearningRate falls over all rounds; constant if left out
                   byzantine:
                     type: integer
                     minimum: 0
@@ -863,6 +876,8 @@ spec:
                   message: serverLearningRate goes with algorithm FedAdam or FedAvgM or FedYogi only
                 - rule: '!has(self.serverMomentum) || self.algorithm in [''FedAvgM'']'
                   message: serverMomentum goes with algorithm FedAvgM only
+                - rule: '!has(self.serverSchedule) || self.algorithm in [''FedAvgM'']'
+                  message: serverSchedule goes with algorithm FedAvgM only
                 - rule: '!has(self.tau) || self.algorithm in [''FedAdam'', ''FedYogi'']'
                   message: tau goes with algorithm FedAdam or FedYogi only
                 - rule: '!has(self.trim) || self.algorithm in [''TrimmedMean'']'
@@ -1614,30 +1629,32 @@ spec:
             == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
             == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent)
             && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))
-            && (has(self.spec.training.fitWindows) == has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows)
-            || self.spec.training.fitWindows == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks)
-            == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks
-            == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.coarseProfile) == has(oldSelf.spec.training.coarseProfile)
-            && (!has(self.spec.training.coarseProfile) || self.spec.training.coarseProfile == oldSelf.spec.training.coarseProfile))
-            && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties)
-            || self.spec.training.penalties == oldSelf.spec.training.penalties)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds)
-            && (!has(self.spec.rounds) || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count)
-            || self.spec.rounds.count == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience)
-            && (!has(self.spec.rounds.patience) || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum)
-            == has(oldSelf.spec.rounds.quorum) && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum))
-            && (has(self.spec.rounds.minSites) == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) ||
-            self.spec.rounds.minSites == oldSelf.spec.rounds.minSites)) && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline)
-            ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto)
-            && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline == "30m" : oldSelf.spec.rounds.deadline == "30m"))
-            && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace) && (!has(self.spec.rounds.grace) || self.spec.rounds.grace
-            == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation) == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation)
-            || self.spec.aggregation == oldSelf.spec.aggregation : !has(self.spec.model.auto) && (has(self.spec.aggregation)
-            ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure) && !has(self.spec.aggregation.serverLearningRate)
-            && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2) && !has(self.spec.aggregation.tau) &&
-            !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.byzantine) && !has(self.spec.aggregation.keep)
-            && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim) : oldSelf.spec.aggregation.algorithm
-            == "FedAvg" && !has(oldSelf.spec.aggregation.secure) && !has(oldSelf.spec.aggregation.serverLearningRate) && !has(oldSelf.spec.aggregation.beta1)
-            && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau) && !has(oldSelf.spec.aggregation.serverMomentum)
+            && (has(self.spec.training.updateRms) == has(oldSelf.spec.training.updateRms) && (!has(self.spec.training.updateRms)
+            || self.spec.training.updateRms == oldSelf.spec.training.updateRms)) && (has(self.spec.training.fitWindows) ==
+            has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows) || self.spec.training.fitWindows
+            == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks) == has(oldSelf.spec.training.predictionChecks)
+            && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks == oldSelf.spec.training.predictionChecks))
+            && (has(self.spec.training.coarseProfile) == has(oldSelf.spec.training.coarseProfile) && (!has(self.spec.training.coarseProfile)
+            || self.spec.training.coarseProfile == oldSelf.spec.training.coarseProfile)) && (has(self.spec.training.penalties)
+            == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties) || self.spec.training.penalties
+            == oldSelf.spec.training.penalties)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
+            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
+            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
+            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
+            == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
+            && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline
+            == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto) && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline
+            == "30m" : oldSelf.spec.rounds.deadline == "30m")) && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace)
+            && (!has(self.spec.rounds.grace) || self.spec.rounds.grace == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation)
+            == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation) || self.spec.aggregation == oldSelf.spec.aggregation
+            : !has(self.spec.model.auto) && (has(self.spec.aggregation) ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure)
+            && !has(self.spec.aggregation.serverLearningRate) && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2)
+            && !has(self.spec.aggregation.tau) && !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.serverSchedule)
+            && !has(self.spec.aggregation.byzantine) && !has(self.spec.aggregation.keep) && !has(self.spec.aggregation.maxNorm)
+            && !has(self.spec.aggregation.trim) : oldSelf.spec.aggregation.algorithm == "FedAvg" && !has(oldSelf.spec.aggregation.secure)
+            && !has(oldSelf.spec.aggregation.serverLearningRate) && !has(oldSelf.spec.aggregation.beta1) && !has(oldSelf.spec.aggregation.beta2)
+            && !has(oldSelf.spec.aggregation.tau) && !has(oldSelf.spec.aggregation.serverMomentum) && !has(oldSelf.spec.aggregation.serverSchedule)
             && !has(oldSelf.spec.aggregation.byzantine) && !has(oldSelf.spec.aggregation.keep) && !has(oldSelf.spec.aggregation.maxNorm)
             && !has(oldSelf.spec.aggregation.trim))) && (has(self.spec.privacy) == has(oldSelf.spec.privacy) && (!has(self.spec.privacy)
             || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation) == has(oldSelf.spec.evaluation) &&

@@ -19,6 +19,7 @@ from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_imaging.training.stepping import Precision
+from fedward_imaging.training.update_size import scaled_update
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.subgroups import CaseGroups
@@ -117,7 +118,8 @@ def main() -> None:
             if probe:
                 reported = probe.take_round(task)
             else:
-                train(network, cases.training, plan, task, checkpoint, private, precision)
+                with scaled_update(network, plan):
+                    train(network, cases.training, plan, task, checkpoint, private, precision)
             _cast_votes(network, plan, checkpoint.state.get("votes"))
             calibration.contribute(network, task, checkpoint.state.get("rows"))
         if not task.stopped:

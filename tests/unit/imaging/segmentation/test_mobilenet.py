@@ -45,6 +45,24 @@ def test_features_and_gradients_of_the_encoder_are_those_of_timm(is_training):
         torch.testing.assert_close(parameter.grad, reference.get_parameter(name).grad, atol=1e-4, rtol=1e-3)
 
 
+def test_a_logit_scale_multiplies_the_logits_and_the_first_model_still_predicts_background():
+    import torch
+
+    from fedward_imaging.segmentation.networks import build_network, initialise
+
+    plain = plan_with(MOBILENET_V3)
+    network = plain.model.network.model_copy(update={"pretrained": None, "args": {"logit_scale": 4}})
+    plan = plain.model_copy(update={"model": plain.model.model_copy(update={"network": network})})
+    torch.manual_seed(0)
+    scaled, unscaled = build_network(plan).eval(), build_network(plain).eval()
+    initialise(scaled, plan)
+    unscaled.load_state_dict(scaled.state_dict())
+    pictures = torch.randn(2, 3, 64, 64)
+
+    torch.testing.assert_close(scaled(pictures), 4 * unscaled(pictures))
+    assert scaled(pictures).mean().item() == pytest.approx(-3, abs=1.5)
+
+
 def test_the_weights_of_another_encoder_are_refused(tmp_path):
     with pytest.raises(RefusedError, match=f"set model.network.pretrained to {MOBILENET_V3.name}"):
         agent.create_model(plan_with(RESNET_18), tmp_path)

@@ -48,6 +48,21 @@ def whole(data, model, tmp_path_factory):
     return (folder / "1.safetensors").read_bytes(), submitted | {"seconds": {}}
 
 
+def test_an_update_of_a_fixed_size_keeps_its_direction_also_after_a_restart(whole, data, model, tmp_path):
+    plan = PLAN.model_copy(update={"training": PLAN.training.model_copy(update={"update_rms": 0.5})})
+    with pytest.raises((ConnectionError, RefusedError)):
+        agent.run(plan, data, model, tmp_path, react=lambda it: "kill" if it["fraction"] == 0.5 else None)
+    agent.run(plan, data, model, tmp_path)
+    (tmp_path / "plain").write_bytes(whole[0])
+
+    first, plain, scaled = (
+        np.concatenate([values.ravel() for values in read_tensors(path).values()])
+        for path in (model, tmp_path / "plain", tmp_path / "1.safetensors")
+    )
+    change = plain - first
+    np.testing.assert_allclose(scaled - first, 0.5 * change / np.sqrt(np.mean(change**2)), atol=1e-5)
+
+
 @pytest.mark.parametrize("step", [1, 5, 12])
 def test_a_program_killed_at_any_step_gives_the_same_weights_after_a_restart(step, whole, data, model, tmp_path):
     counts = {"train": 0, "evaluate": 0}

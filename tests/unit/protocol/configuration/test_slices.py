@@ -86,7 +86,7 @@ def test_with_dp_sgd_pictures_get_a_linear_head_on_the_frozen_encoder():
         (THICK, {"training": {"patch": [64, 64, 16]}}),
         (THICK, {"training": {"spacing": [2, 2, 2]}}),
         (THICK, {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}),
-        (THICK, {"privacy": {"filters": [{"name": "svt"}]}}),
+        (THICK, {"privacy": {"filters": [{"name": "gaussianNoise", "maxNorm": 1, "multiplier": 1}]}}),
         (THICK, {"privacy": {"filters": [{"name": "exclude", "tensors": ["output_block.*"]}]}}),
         (THICK, {"model": {"network": {"name": "DynUNet"}}}),
     ],

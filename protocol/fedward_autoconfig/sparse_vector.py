@@ -1,0 +1,77 @@
+"""Train a pretrained MobileNetUNet through the noise of the filter `svt`.
+
+The filter adds noise of twice its `clip` to each value, however small the update is. So the sites scale their updates
+until most values reach the clip, and the server alone sets the length of a step.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from statistics import median_high
+from typing import Any
+
+from fedward_autoconfig.capabilities import Capability
+from fedward_autoconfig.draft import Draft
+from fedward_protocol.plan import FedAvgM, Plan, SparseVector
+from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
+
+ROUNDS = 60
+"""Each round has noise of its own, so many short rounds average it out better than a few long ones."""
+LOGIT_SCALE = 8
+"""The steps that the noise allows are too short for an unscaled head to become confident."""
+_CLIP = 0.01
+_RMS_IN_CLIPS = 3
+_NOISE = 0.038
+"""The server's rate × clip × √(keep × rounds / sites). Each weight then collects noise of about 0.02 in a job."""
+_LONGEST_STEP = 0.05
+"""The most that the server's rate × clip may be, however little noise is left in the mean of many sites."""
+_NEEDED = (Capability.MOBILENET, Capability.LOGIT_SCALE, Capability.UPDATE_RMS, Capability.SERVER_SCHEDULE)
+
+
+def suits_sparse_vector(draft: Draft) -> bool:
+    """Return whether `svt` is the only filter and noise of a quick job, and these rules may set its aggregation."""
+    is_open = draft.get("aggregation.algorithm") in (None, "FedAvgM") and draft.get("model.initial") is None
+    is_available = draft.has_pretrained and all(map(draft.can_use, _NEEDED))
+    is_alone = draft.filters == {"svt"} and len(draft.get("privacy.filters")) == 1 and not draft.is_private
+    return is_alone and draft.is_quick and is_open and is_available
+
+
+def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> None:
+    """Choose the filter's clip, the size of the updates, and the server's steps for sites with these training cases."""
+    reason = "noise would ruin the statistics of batch normalisation, so they keep their pretrained values"
+    draft.choose("model.trainable", ["*.weight", "*.bias"], reason)
+    rule: dict[str, Any] = draft.get("privacy.filters")[0]
+    if rule.get("clip") is None:
+        rule["clip"] = _CLIP
+        draft.record("privacy.filters", [rule], "the clip is about as much as a weight changes in a few steps")
+    clip = rule["clip"]
+    keep = rule.get("keep") or SparseVector.model_fields["keep"].default
+    reason = "most values then reach the filter's clip, where its noise hides the least of them"
+    draft.choose("training.updateRms", _rounded(_RMS_IN_CLIPS * clip), reason)
+    reason = "every site adds the same noise, which a mean of nearly equal weights reduces most"
+    draft.choose("training.weightCap", max(1, median_high(samples)), reason)
+
+    reason = "the updates have a fixed size, so the server sets the length of the steps"
+    draft.choose("aggregation.algorithm", "FedAvgM", reason)
+    momentum = draft.choose("aggregation.serverMomentum", 0.0, "the weights themselves average the rounds' noise")
+    step = min(_NOISE / math.sqrt(keep * max(rounds, 1) / len(samples)), _LONGEST_STEP) * (1 - momentum)
+    reason = "longer steps would bury the pretrained weights in noise"
+    draft.choose("aggregation.serverLearningRate", min(_rounded(step / clip), MOST_SERVER_RATE), reason)
+    draft.choose("aggregation.serverSchedule", "polynomial", "small last steps add little noise")
+
+
+def small_clip_warning(plan: Plan) -> Iterator[str]:
+    """Warn if even the largest rate of the server cannot make up for the clip of the filter `svt`."""
+    rule = plan.aggregation
+    if plan.training.update_rms and isinstance(rule, FedAvgM) and rule.server_learning_rate == MOST_SERVER_RATE:
+        for each in plan.privacy.filters:
+            if isinstance(each, SparseVector) and each.clip < _CLIP:
+                yield (
+                    f"with a clip of {each.clip:g} in the filter svt, the weights may move too little to learn; leave "
+                    "out clip, which does not change ε"
+                )
+
+
+def _rounded(value: float) -> float:
+    return float(f"{value:.2g}")

@@ -1,0 +1,23 @@
+import numpy as np
+import pytest
+from tests.unit.server.test_screening import Rounds
+
+from fedward_protocol.plan import FedAvgM
+from fedward_protocol.tensors import read_tensors
+
+
+@pytest.mark.parametrize(
+    ("schedule", "steps"),
+    [(None, [2, 2, 2]), ("cosine", [2, 1.5, 0.5]), ("polynomial", [2, 2 * (2 / 3) ** 0.9, 2 * (1 / 3) ** 0.9])],
+)
+def test_the_servers_steps_follow_its_schedule(schedule, steps, tmp_path):
+    rule = FedAvgM(algorithm="FedAvgM", server_momentum=0, server_learning_rate=2, server_schedule=schedule)
+    job = Rounds(tmp_path, ("north",), size=1, count=3, aggregation=rule)
+    for _ in steps:
+        job.train([[1.0]])
+    weights = [read_tensors(job.models.path(number))["w"][0] for number in range(4)]
+    assert np.diff(weights) == pytest.approx(steps, abs=1e-6)
+
+
+def test_a_plan_without_a_schedule_has_no_field_that_older_sites_would_refuse():
+    assert "serverSchedule" not in FedAvgM(algorithm="FedAvgM").model_dump(by_alias=True)
