@@ -75,7 +75,7 @@ class SliceNetwork(nn.Module, ABC):
         kernel = self.encoder.state_dict()[self.first_kernel]
         size = [2 * SIZE_MULTIPLE] * (2 if self.slice_axis is None else 3)
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore", torch.jit.TracerWarning)  # about the check of the size
+            warnings.filterwarnings("ignore", "Converting a tensor to a Python boolean")  # in the check of the size
             traced = torch.jit.trace(network, kernel.new_zeros(1, kernel.shape[1], *size), check_trace=False)  # type: ignore[no-untyped-call]
         return nn.Sequential(traced)
 
