@@ -44,8 +44,10 @@ _CONFIRMED_WITHIN_S = 600.0
 def find_problems(paths: Paths) -> list[str]:
     """Return everything that keeps results from leaving, each with its remedy."""
     ledger = paths.ledger()
-    problems = [find_problem(CertificateFolder(paths.tls).current(), paths.volumes, datetime.now(UTC))]
-    if damage := find_damage(paths.audit):
+    certificate, now = CertificateFolder(paths.tls).current(), datetime.now(UTC)
+    problems = [find_problem(certificate, {"state": paths.state}, now)]
+    unwritable = None if certificate.obstacle(now) else find_problem(certificate, {"audit log": paths.audit}, now)
+    if damage := find_damage(paths.audit) or unwritable:
         problems.append(explain_damage(damage))
     uncharged = count_rounds(find_uncharged(ledger, sealed_records(paths.audit))).total()
     problems += find_obstacles(ledger, paths.audit, Installation.read(paths.operator_key), uncharged)

@@ -117,6 +117,11 @@ def test_a_damaged_log_takes_nothing_until_a_new_chain_names_it(pod, damaged):
     assert verify(pod.paths.audit).is_intact
 
 
+def test_a_volume_that_cannot_be_written_has_its_remedy(pod):
+    shutil.rmtree(pod.paths.audit)
+    assert "enlarge its volume, or run fedward audit archive" in maintenance.find_problems(pod.paths)[0]
+
+
 def test_archiving_charges_the_records_behind_a_damage(pod):
     backup = pod.copy("state", "backup")
     pod.spend("first", 7)
