@@ -135,17 +135,22 @@ def invalid(detail: str, remedy: str = "") -> RefusedError:
     return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{DESCRIPTION} {detail}", remedy)
 
 
-def check_file_names(root: Path, reason: Reason) -> None:
-    """Refuse a folder whose dataset.json or split.json would go unread, as Split.JSON or dataset.json.txt would."""
+def misnamed_files(root: Path, wanted: str) -> list[str]:
+    """Return the names that stand in for a missing file, as Split.JSON or split.json.txt do for split.json."""
     try:
         names = sorted(path.name for path in root.iterdir())
     except OSError:
-        return
+        return []
+    similar = [name for name in names if name.lower() in (wanted, f"{wanted}.txt", f"{wanted}.json")]
+    return [] if wanted in similar else similar
+
+
+def check_file_names(root: Path, reason: Reason) -> None:
+    """Refuse a folder whose dataset.json or split.json would go unread because of its name."""
     for wanted in (DESCRIPTION, SPLIT):
-        similar = [name for name in names if name.lower() in (wanted, f"{wanted}.txt", f"{wanted}.json")]
-        if similar and wanted not in similar:
+        if misnamed := misnamed_files(root, wanted):
             remedy = f"rename it to {wanted}, or remove it from the folder"
-            raise RefusedError(reason, f"{similar[0]} is not read, because its name is not {wanted}", remedy)
+            raise RefusedError(reason, f"{misnamed[0]} is not read, because its name is not {wanted}", remedy)
 
 
 def find_description(root: Path, files: Sequence[Path]) -> Description:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import cast
 
 from fedward.declarations import Declarations, Declared
-from fedward_imaging.datasets.description import DESCRIPTION, SPLIT
+from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, open_dataset
@@ -41,7 +41,7 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     dataset = _open(root, data.with_known_format())
     if dataset is None:
         return Declarations(root)
-    if _has_foreign_split(root):
+    if _is_foreign_split(root / SPLIT):
         _log.warning('%s does not list the names of cases under "training", so it is left to the program', SPLIT)
         dataset.folder = replace(dataset.folder, root=None)  # the file is looked for there
     return Declarations(root, list(map(_declared, dataset.declared())), dataset.opt_outs_with_test_scans())
@@ -65,20 +65,21 @@ def _open(root: Path, data: Data) -> Dataset | None:
 
 def _file_that_holds_out(root: Path) -> str:
     """Return the name of a file that lists test cases or sets some aside, if Fedward knows the format of the scans."""
-    for name, pattern in _HELD_OUT.items():
-        if name == SPLIT and _has_foreign_split(root):
-            continue
-        with suppress(RefusedError):
-            if pattern.search(read_text(root / name, Reason.MALFORMED)):
-                files, _ = walk(root)
-                return name if any(ending_of(path.name) for path in files) else ""
+    for wanted, pattern in _HELD_OUT.items():
+        for name in misnamed_files(root, wanted) or [wanted]:
+            if wanted == SPLIT and _is_foreign_split(root / name):
+                continue
+            with suppress(RefusedError):
+                if pattern.search(read_text(root / name, Reason.MALFORMED)):
+                    files, _ = walk(root)
+                    return name if any(ending_of(path.name) for path in files) else ""
     return ""
 
 
-def _has_foreign_split(root: Path) -> bool:
+def _is_foreign_split(file: Path) -> bool:
     """Return whether split.json has another structure than Fedward's, as a bundle's own list of cases may have."""
     try:
-        listed = json.loads((root / SPLIT).read_bytes())
+        listed = json.loads(file.read_bytes())
     except (OSError, ValueError):
         return False
     names = listed.get("training") if isinstance(listed, dict) else None

@@ -239,6 +239,16 @@ def test_declarations_that_cannot_be_read_stop_a_program_as_they_stop_a_built_in
     assert "scan1" not in refused.value.detail
 
 
+def test_test_cases_in_a_misnamed_file_stop_a_program_whose_folder_cannot_be_read(data):
+    for name in ("opt-out.txt", "labels.csv", "dataset.json"):
+        (data / name).unlink()
+    shutil.copytree(data / "masks", data / "labels/final")
+    (data / "masks").rename(data / "labels/draft")
+    (data / "split.json").rename(data / "Split.json")
+    with pytest.raises(RefusedError, match=r"Split\.json holds out cases"):
+        WAYS["paths"](data)
+
+
 def test_positions_are_not_taken_for_the_names_of_numbered_scans(data):
     for name in ("split.json", "labels.csv"):
         (data / name).unlink()
