@@ -10,7 +10,7 @@ from pathlib import Path
 from fedward.scores import CaseScores
 from fedward_node.trainer.program import ProgramProcess, Result, Task
 from fedward_protocol.files import write_file
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import FedAvgM, Plan
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.scores.overall import is_gain, is_kept
 
@@ -51,8 +51,16 @@ class Selected:
 
 
 def plan_without_federation(plan: Plan) -> Plan:
-    """Return the plan for training alone: without proximal term, differential privacy and local tensors."""
-    training = plan.training.model_copy(update={"proximal": 0.0, "differential_privacy": None})
+    """Return the plan for training alone: without proximal term, differential privacy and local tensors.
+
+    No server shortens the steps here, so updates keep their own size, and the site follows the server's schedule.
+    """
+    optimizer = plan.training.optimizer
+    rule = plan.aggregation
+    if isinstance(rule, FedAvgM) and rule.server_schedule and optimizer.schedule == "constant":
+        optimizer = optimizer.model_copy(update={"schedule": rule.server_schedule})
+    changes = {"proximal": 0.0, "differential_privacy": None, "update_rms": None, "optimizer": optimizer}
+    training = plan.training.model_copy(update=changes)
     trainable = plan.model.trainable and (*plan.model.trainable, *plan.model.local)
     model = plan.model.model_copy(update={"local": (), "trainable": trainable})
     return plan.model_copy(update={"training": training, "model": model})
