@@ -123,7 +123,9 @@ def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Map
     before = plan.get("training", {}).get("initialOutputs")
     if not before:
         return {}
-    after = plans.Plan.model_validate(plan).output_names
+    settings = plans.Plan.model_validate(plan)
+    after = settings.output_names
+    gap = _NEW_LOGIT_GAP / (settings.model.network or plans.Network()).args.get("logit_scale", 1)
     regrouped = {}
     for name in names:
         # A sub-pixel convolution has several rows for each output.
@@ -134,7 +136,7 @@ def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Map
         fresh = np.split(own[name], len(after))
         if before[0] == after[0] == "background":
             is_bias = own[name].ndim == 1
-            fresh = [earlier["background"] - (_NEW_LOGIT_GAP if is_bias else 0)] * len(after)
+            fresh = [earlier["background"] - (gap if is_bias else 0)] * len(after)
         elif before[0] == "background":  # a logit of softmax counts only relative to the others
             earlier = {output: values - earlier["background"] for output, values in earlier.items()}
         regrouped[name] = np.concatenate([earlier.get(output, new) for output, new in zip(after, fresh, strict=True)])

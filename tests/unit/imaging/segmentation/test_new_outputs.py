@@ -54,6 +54,16 @@ def test_the_earlier_regions_keep_their_logits_in_their_new_places(tmp_path, net
         assert (after["aorta"] < after["background"]).all()
 
 
+def test_a_logit_scale_does_not_make_a_new_region_less_likely(tmp_path):
+    network = {"name": "MobileNetUNet", "args": {"logit_scale": 8}}
+    first = plan_of(network, ["liver"], "softmax")
+    second = plan_of(network, ["liver", "spleen"], "softmax", initialOutputs=first.output_names)
+
+    _, after = logits_of(first, second, tmp_path)
+
+    assert torch.allclose(after["background"] - after["spleen"], torch.tensor(3.0), atol=1e-4)
+
+
 def test_a_region_keeps_its_probability_when_a_new_one_overlaps_it(tmp_path):
     network = {"name": "DynUNet", "args": STAGES}
     first = plan_of(network, ["liver"], "softmax")
