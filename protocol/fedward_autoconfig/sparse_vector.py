@@ -13,7 +13,8 @@ from typing import Any
 
 from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import Draft
-from fedward_protocol.plan import FedAvgM, Plan, SparseVector
+from fedward_protocol.advice import Advice
+from fedward_protocol.plan import FedAvg, FedAvgM, Plan, SparseVector
 from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
 
 ROUNDS = 60
@@ -71,6 +72,17 @@ def small_clip_warning(plan: Plan) -> Iterator[str]:
                     f"with a clip of {each.clip:g} in the filter svt, the weights may move too little to learn; leave "
                     "out clip, which does not change ε"
                 )
+
+
+def secure_average_warning(plan: Plan) -> Iterator[str]:
+    """Warn that `aggregation.secure` alone rules these settings out. The API server adds FedAvg, as if it were set."""
+    has_only_svt = [each.name for each in plan.privacy.filters] == ["svt"] and not plan.training.differential_privacy
+    is_secure_average = isinstance(plan.aggregation, FedAvg) and plan.aggregation.is_secure
+    if has_only_svt and is_secure_average and plan.rounds.count and not plan.model.initial:
+        yield Advice(
+            "with FedAvg, the default of secure aggregation, the filter svt will probably drown the updates in noise",
+            "set aggregation.algorithm to FedAvgM, for which an automatic job at quick effort adapts its training",
+        )
 
 
 def _rounded(value: float) -> float:

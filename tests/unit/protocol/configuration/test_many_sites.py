@@ -8,6 +8,9 @@ from tests.unit.protocol.configuration.test_slices import lesion
 from fedward_autoconfig import ConfigurationError, configure
 from fedward_autoconfig.capabilities import Capabilities
 from fedward_autoconfig.segmentation import segmentation_cautions
+from fedward_node.trainer.alone import plan_without_federation
+from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.hub.planning import given_fields
 
 THIRTEEN = (24, 11, 7, 7, 6, 5, 5, 5, 4, 4, 3, 3, 3)
 
@@ -80,6 +83,18 @@ def test_a_clip_too_small_for_the_server_to_make_up_for_gets_a_warning(clip, war
     assert sum("clip" in each for each in segmentation_cautions(plan, hospitals(THIRTEEN))) == warnings
 
 
-def test_the_sparse_vector_technique_keeps_secure_aggregation():
-    plan = quick(THIRTEEN, {"name": "svt"}, aggregation={"secure": True})
-    assert (plan.aggregation.is_secure, plan.aggregation.server_schedule) == (True, "polynomial")
+@pytest.mark.parametrize(
+    ("aggregation", "network", "warnings"),
+    [({"secure": True, "algorithm": "FedAvgM"}, "MobileNetUNet", 0), ({"secure": True}, "DynUNet", 1)],
+)
+def test_a_secure_job_with_svt_keeps_the_pretrained_network_or_gets_a_warning(aggregation, network, warnings):
+    sites = hospitals(THIRTEEN)
+    parsed = given_fields(FederatedJobSpec.model_validate(job_spec(sites, aggregation=aggregation)))
+    plan = quick(THIRTEEN, {"name": "svt"}, aggregation=parsed["aggregation"])
+    assert (plan.aggregation.is_secure, plan.model.network.name) == (True, network)
+    assert sum("FedAvgM" in each for each in segmentation_cautions(plan, sites)) == warnings
+
+
+def test_a_site_that_trains_alone_takes_steps_of_their_own_size_that_fall_like_those_of_the_server():
+    alone = plan_without_federation(quick(THIRTEEN, {"name": "svt"})).training
+    assert (alone.update_rms, alone.optimizer.schedule) == (None, "polynomial")
