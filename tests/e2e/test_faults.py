@@ -226,7 +226,8 @@ def test_a_job_completes_after_a_certificate_expired(running):
     scale = ("scale", "-n", "north", "deployment/fedward-site-operator")
     federation.upgrade_hub("--set", "sites.certificateLife=45s")
     hospital.kubectl("delete", "secret", "fedward-gateway-tls", "-n", "north")
-    delete(hospital, "north", "site-operator")
+    # With a grace period, so that it releases its Lease: the job could end while a successor waits for that.
+    hospital.kubectl("delete", "pods", "-n", "north", "-l", "fedward.io/component=site-operator")
     try:
         wait_until("a short-lived certificate", lambda: expires_in(hospital), is_it=lambda left: 0 < left < 60)
         hospital.kubectl(*scale, "--replicas=0")

@@ -48,10 +48,11 @@ def run_mixed(folder, old, *settings):
 
         def start(name, command_of):
             command = command_of(plain if name in old else forking)
-            variables = dict(command.environment)
+            argv, variables = command.argv, dict(command.environment)
             if name in old:
+                argv = [each for each in argv if each != "--local"]  # gateways have it since 0.6
                 variables["PYTHONPATH"] = releases.environment(releases.VERSIONS[old[name]])["PYTHONPATH"]
-            process = stack.enter_context(subprocess.Popen(command.argv, env=variables))
+            process = stack.enter_context(subprocess.Popen(argv, env=variables))
             stack.callback(process.kill)
             return process
 
