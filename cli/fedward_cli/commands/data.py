@@ -83,7 +83,7 @@ def import_dicom(
     warm_up(__name__)  # each worker imports the CLI again
     from fedward_cli.data.importing import Origin, run_import
 
-    origin = Origin(source, studies, token_file, ca_file, retries, allow_http_password)
+    origin = Origin(source, studies, token_file, ca_file, retries, allow_http_password, out)
     with _progress() as progress:
         folder = None if dry_run else out
         text, is_complete = run_import(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import typer
@@ -22,12 +22,16 @@ from fedward_imaging.importing.classes import HospitalTable, read_hospital_table
 from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_imaging.importing.run import import_dicom, preview
 from fedward_imaging.importing.sources import export_of, list_sources
-from fedward_imaging.importing.state import DOWNLOADS, check_places, default_state
+from fedward_imaging.importing.state import DOWNLOADS, check_places, default_state, is_begun_by_earlier_release
 
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """The folder, archive or PACS address to import from, and the options for a PACS."""
+    """The folder, archive or PACS address to import from, and the options for a PACS.
+
+    Attributes:
+        dataset: the data set that the command names, also in a dry run.
+    """
 
     source: str
     studies: Path | None
@@ -35,6 +39,7 @@ class Origin:
     ca_file: Path | None
     retries: int
     allows_http_password: bool = False
+    dataset: Path | None = None
 
     @property
     def path(self) -> Path | None:
@@ -117,7 +122,19 @@ def _sources(origin: Origin, state: Path, report: ImportReport, progress: Progre
     from fedward_imaging.importing.dicomweb import Pacs  # slow to load
 
     token = partial(read_token, origin.token_file) if origin.token_file else None
-    pacs = Pacs(origin.source, token, origin.ca_file, origin.retries, allows_http_password=origin.allows_http_password)
-    if pacs.exposes_password:
-        typer.echo("warning: the password from .netrc and the scans travel unencrypted; use an https address", err=True)
+    check_once = cache(partial(_check_http_password, origin, state))
+    pacs = Pacs(origin.source, token, origin.ca_file, origin.retries, check_http_password=check_once)
     return pacs.download(read_studies(origin.studies), state.absolute() / DOWNLOADS, report, progress)
+
+
+def _check_http_password(origin: Origin, state: Path) -> None:
+    """Warn of a password over http if it is allowed or an earlier release began the data set; otherwise refuse it."""
+    remedy = "use an https address"
+    if not origin.source.startswith("http://"):
+        remedy = "have the PACS's administrator remove its redirect to http"
+    if not origin.allows_http_password:
+        remedy += ", or accept that with --allow-http-password"
+        if origin.dataset is None or not is_begun_by_earlier_release(state, origin.dataset):
+            raise CannotImportError(f"the password from .netrc would travel unencrypted; {remedy}")
+        remedy += ", which a new data set needs"
+    typer.echo(f"warning: the password from .netrc and the scans travel unencrypted; {remedy}", err=True)

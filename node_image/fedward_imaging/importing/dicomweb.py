@@ -35,9 +35,6 @@ _INSTANCE_UID = "00080018"
 _INSTANCE_COUNT = "00201208"
 _SERIES_INSTANCE_COUNT = "00201209"
 _EXPORT = "ask the PACS's administrator, or export the studies as files"
-_PASSWORD_EXPOSED = (
-    "the password from .netrc would travel unencrypted; use an https address, or accept that with --allow-http-password"  # noqa: S105
-)
 _REMEDIES = {
     403: "check --token-file and its rights",
     404: "check the address, which often ends in /dicom-web",
@@ -49,12 +46,16 @@ class _StudyError(Exception):
     """One study cannot be downloaded; the import goes on with the others."""
 
 
-class _WithoutCredentials(requests.adapters.HTTPAdapter):  # type: ignore[misc]
-    """Refuses to send credentials unencrypted. After a redirect, requests adds the password of ~/.netrc again."""
+class _PasswordGuard(requests.adapters.HTTPAdapter):  # type: ignore[misc]
+    """Checks each request over http, because requests adds the password of ~/.netrc again after a redirect."""
+
+    def __init__(self, check: Callable[[], None]) -> None:
+        super().__init__()
+        self._check = check
 
     def send(self, request: requests.PreparedRequest, *arguments: Any, **options: Any) -> requests.Response:
         if "Authorization" in request.headers and _is_unencrypted(request.url or ""):
-            raise CannotImportError(f"the PACS redirects to http, so {_PASSWORD_EXPOSED}")
+            self._check()
         return super().send(request, *arguments, **options)
 
 
@@ -66,7 +67,8 @@ class Pacs:
         token: returns the bearer token. It is called for each request, because tokens expire.
         ca_file: the authorities to trust instead of the public ones.
         retries: how often a failed request is repeated.
-        allows_http_password: whether a password from ~/.netrc may cross the network unencrypted.
+        check_http_password: called before a password from ~/.netrc crosses the network unencrypted. It raises a
+            CannotImportError to prevent that.
     """
 
     def __init__(
@@ -76,18 +78,18 @@ class Pacs:
         ca_file: Path | None,
         retries: int,
         *,
-        allows_http_password: bool = False,
+        check_http_password: Callable[[], None] = lambda: None,
     ) -> None:
         _check_address(url, has_token=token is not None)
-        self._allows_http_password = allows_http_password
+        self._check_http_password = check_http_password
         self._url = url.rstrip("/")
         self._token = token
         self._ca_file = ca_file
         self._retries = retries
         self._of_thread = threading.local()
         logging.getLogger("dicomweb_client").setLevel(logging.ERROR)  # it warns of each further page
-        if self.exposes_password and not allows_http_password:
-            raise CannotImportError(_PASSWORD_EXPOSED)
+        if self.exposes_password:
+            check_http_password()
 
     @property
     def exposes_password(self) -> bool:
@@ -172,8 +174,7 @@ class Pacs:
     def _client(self) -> DICOMwebClient:
         if not hasattr(self._of_thread, "client"):
             session = requests.Session()
-            if not self._allows_http_password:
-                session.mount("http://", _WithoutCredentials())
+            session.mount("http://", _PasswordGuard(self._check_http_password))
             if self._token:
                 session.auth = partial(_authorise, self._token)
             if self._ca_file:  # REQUESTS_CA_BUNDLE would take precedence over session.verify

@@ -39,6 +39,8 @@ READER = "0.3:"
 
 Change it when the same files give other voxels, so that earlier cases are read again.
 """
+_BEGUN_BY = 6
+"""The `user_version` of new records. Those that a release up to 0.5 began keep 0."""
 _TABLES = """
 CREATE TABLE IF NOT EXISTS digests (name PRIMARY KEY, files);
 CREATE TABLE IF NOT EXISTS departed (spelling, patient, PRIMARY KEY (spelling, patient));
@@ -192,15 +194,27 @@ def open_state(root: Path, out: Path) -> Iterator[State]:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (out / MARKER).exists():
             _create(root, out)
-    name, _, proof = (out / MARKER).read_text(errors="replace").strip().partition(" ")
-    key = _read_key(root)
-    if proof != _pseudonym(key, name) or not (root / name / RECORDS).exists():
+    if (folder := _find_records(root, out)) is None:
         raise CannotImportError(
             f"{out} was imported with another state than {root}, and its patients would get second pseudonyms; "
             "give that folder as --state, or import everything into a new folder"
         )
-    with open_records(root / name, out) as state:
+    with open_records(folder, out) as state:
         yield state
+
+
+def is_begun_by_earlier_release(root: Path, out: Path) -> bool:
+    """Return whether a release up to 0.5 made the first import into a data set."""
+    if not (out / MARKER).exists() or (folder := _find_records(root, out)) is None:
+        return False
+    with closing(sqlite3.connect(folder / RECORDS)) as database:
+        return bool(database.execute("PRAGMA user_version").fetchone()[0] < _BEGUN_BY)
+
+
+def _find_records(root: Path, out: Path) -> Path | None:
+    """Return the folder of the state that a data set's marker names; None if it belongs to another state."""
+    name, _, proof = (out / MARKER).read_text(errors="replace").strip().partition(" ")
+    return root / name if proof == _pseudonym(_read_key(root), name) and (root / name / RECORDS).exists() else None
 
 
 @contextmanager
@@ -227,6 +241,8 @@ def _create(root: Path, out: Path) -> None:
     name = secrets.token_hex(6)
     (root / name).mkdir(0o700)
     (root / name / RECORDS).touch(0o600)
+    with closing(sqlite3.connect(root / name / RECORDS)) as database:
+        database.execute(f"PRAGMA user_version = {_BEGUN_BY}")
     write_file(out / MARKER, f"{name} {_pseudonym(key, name)}\n")
 
 

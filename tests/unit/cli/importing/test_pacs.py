@@ -15,7 +15,8 @@ from types import SimpleNamespace
 
 import pytest
 from hack.dicom_files import write_seg
-from tests.unit.cli.importing.exports import INSIDE, LIVER, assert_labels, contents, write_study
+from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, write_study
+from tests.unit.cli.importing.test_upgrade import import_with
 
 from fedward_cli.data.pacs_files import read_studies
 from fedward_cli.errors import InputError
@@ -191,12 +192,9 @@ def test_wrong_options_for_a_pacs_are_explained_and_the_right_ones_import(pacs, 
     assert_labels(out, EXPECTED)
 
 
-@pytest.mark.parametrize(
-    ("host", "options", "arrives"),
-    [("127.0.0.2", [], False), ("127.0.0.1", [], False), ("127.0.0.2", ["--allow-http-password"], True)],
-    ids=["direct", "redirected", "allowed"],
-)
-def test_a_password_travels_over_plain_http_only_if_that_is_allowed(run, tmp_path, monkeypatch, host, options, arrives):
+@pytest.fixture
+def import_over_http(run, tmp_path, monkeypatch):
+    """Import from a PACS that refuses the password; return what is printed, and whether the password arrived."""
     received = []
 
     class Handler(BaseHTTPRequestHandler):
@@ -219,10 +217,41 @@ def test_a_password_travels_over_plain_http_only_if_that_is_allowed(run, tmp_pat
         for server in servers.values():
             threading.Thread(target=server.serve_forever, args=(0.01,)).start()
             stack.callback(server.shutdown)
-        address = f"http://{host}:{servers[host].server_port}"
-        text = run("--studies", tmp_path / "studies", "--retries=0", *options, source=address, code=2)
-    assert "unencrypted" in text
-    assert any(received) == arrives
+
+        def attempt(*options, is_redirected=False):
+            received.clear()
+            host = "127.0.0.1" if is_redirected else "127.0.0.2"
+            address = f"http://{host}:{servers[host].server_port}"
+            return run("--studies", tmp_path / "studies", "--retries=0", *options, source=address, code=2), any(
+                received
+            )
+
+        yield attempt
+
+
+def test_a_password_travels_over_plain_http_only_if_that_is_allowed(import_over_http):
+    for is_redirected in (False, True):
+        for options in ([], ["--allow-http-password"]):
+            text, has_arrived = import_over_http(*options, is_redirected=is_redirected)
+            assert "unencrypted" in text
+            assert has_arrived == bool(options)
+
+
+@pytest.mark.parametrize("version", ["0.5.0", None])
+def test_only_a_data_set_of_an_earlier_release_is_continued_with_a_password_over_plain_http(
+    import_over_http, run, source, out, tmp_path, version
+):
+    write_study(source, 1, {"Leber": LIVER, "Lesion 1": INSIDE})
+    (tmp_path / "rules.yaml").write_text(RULES)
+    state, rules = f"--state={tmp_path / 'kept'}", f"--rules={tmp_path / 'rules.yaml'}"
+    if version:
+        import_with(version, source, out, tmp_path / "kept", rules)
+    run(state, rules, "--workers=1")  # an import of this release does not make it a new data set
+
+    for options, is_redirected in (([], False), ([], True), (["--dry-run"], False)):
+        text, has_arrived = import_over_http(state, *options, is_redirected=is_redirected)
+        assert "--allow-http-password" in text
+        assert has_arrived == ("warning: the password" in text) == bool(version)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
