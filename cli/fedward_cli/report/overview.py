@@ -5,8 +5,11 @@ from __future__ import annotations
 from fedward_cli.records import Result, Score
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
+from fedward_cli.report.study import training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.scores.known_metrics import known_metric
+
+STEPS_ALONE = "Alone, each site took as many steps as it did here; more could narrow a gain."
 
 
 def scale(score: Score, result: Result) -> str:
@@ -32,6 +35,16 @@ def by_hospital(split: SplitScores) -> Table:
 def footnote(split: SplitScores) -> str:
     """Return the footnote for the asterisk in the table of `by_hospital`, or an empty string if there is none."""
     return "* This difference may be chance." if any(map(_may_be_chance, _gains_by_site(split).values())) else ""
+
+
+def comparison_note(split: SplitScores, result: Result) -> str:
+    """Return which site had the fewest training cases, and how long the sites trained alone; empty if none did."""
+    if not split.gains():
+        return ""
+    trained = sorted((site for site in result.sites if site.training_cases), key=lambda site: site.training_cases)
+    if len(trained) < 2 or trained[0].training_cases == trained[1].training_cases:
+        return STEPS_ALONE
+    return f"The smallest site, {trained[0].name}, trained on {training_size(trained[0], result)}. {STEPS_ALONE}"
 
 
 def gain(split: SplitScores) -> str:

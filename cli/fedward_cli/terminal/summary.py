@@ -16,6 +16,7 @@ from fedward_cli.report.data import overall_curve
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.course import has_local_tensors
 from fedward_cli.report.findings.labels import contradicted_cases
+from fedward_cli.report.overview import STEPS_ALONE
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.study import training_size
 from fedward_cli.report.table import UNKNOWN, Table
@@ -138,7 +139,7 @@ def _result(split: SplitScores, result: Result) -> Iterator[str]:
     yield from (f"  {line}" for line in _first_rows(Table(["", "", ""], rows))[1:])
     if gains := split.gains():
         yield _gain(split, gains[0])
-        yield "  Alone, each site took as many steps as it did here; more could narrow a gain."
+        yield f"  {STEPS_ALONE}"
 
 
 def _by_label(split: SplitScores, result: Result) -> str:
