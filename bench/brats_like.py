@@ -1,7 +1,4 @@
-"""Random cases of BraTS' size with the settings of full effort, for benchmarks of speed.
-
-Version 0.2 imports this module too.
-"""
+"""Random cases of BraTS' size with the settings of full effort, for benchmarks of speed."""
 
 from __future__ import annotations
 
