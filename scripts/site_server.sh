@@ -50,7 +50,7 @@ choose_trainer() {
   elif [ -f "$bundle/trainer-cuda12.tar" ]; then
     echo trainer-cuda12
   else
-    fail "this driver and compute capability ($gpus) need CUDA 12: get a bundle from 'make bundle CUDA12=1'. $otherwise"
+    fail "this driver and compute capability ($gpus) need CUDA 12: get an offline archive from 'make bundle CUDA12=1'. $otherwise"
   fi
 }
 
