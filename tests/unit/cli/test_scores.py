@@ -19,6 +19,7 @@ from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report.comparison import Comparison, compare_runs
+from fedward_cli.report.overview import STEPS_ALONE, comparison_note
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
@@ -160,6 +161,16 @@ def test_each_site_sees_whether_joining_was_worth_it(tmp_path):
         assert "(-0.130 to +0.130) not clearly different" in text
         assert "(-0.225 to -0.175) worse" in text
         assert "all sites 10 0.660 0.630 -0.030" in text
+
+
+@pytest.mark.parametrize(("cases", "is_named"), [((9, 3), True), ((3, 3), False)])
+def test_the_smallest_site_is_named_beside_the_gains(cases, is_named, tmp_path):
+    tests = dict.fromkeys(("north", "west"), per_case(dice=[0.7, 0.8, 0.9], gains=[0.09, 0.1, 0.11]))
+    result = ended(tmp_path, {}, tests, evaluation={"trainAlone": True})
+    sites = [site.model_copy(update={"training_cases": n}) for site, n in zip(result.sites, cases, strict=True)]
+    note = comparison_note(scoreboard(result)[0], result.model_copy(update={"sites": sites}))
+    assert ("west, trained on 3 cases" in note) is is_named
+    assert STEPS_ALONE in Page(tmp_path).text
 
 
 def test_a_gain_over_patients_is_not_subtracted_from_a_mean_over_sites(tmp_path):
