@@ -46,8 +46,8 @@ class Run:
     """The results in a run's folder.
 
     Attributes:
-        folder: as `--out`.
-        result: its `result.json`, when the run was opened.
+        folder: the run's output folder, which `--out` or the argument `out` names.
+        result: the content of the run's `result.json` at the time when the run was opened.
     """
 
     folder: Path
@@ -119,14 +119,14 @@ def run(
     Args:
         source: a training program, a job file or a bundle; None for a built-in task, configured automatically.
         sites: the data folder of each site.
-        external_sites: likewise, of sites that only score the delivered model.
+        external_sites: the data folder of each site that does not train, and only scores the delivered model.
         test_fraction: share of each site's patients on which only the delivered model is scored.
         train_alone: whether each site also trains alone, and compares both models on its test patients.
-        rounds: their number; a higher one continues the run in `out`.
+        rounds: the number of rounds; a number higher than that of the run in `out` continues that run.
         out: the folder for the results; by default a numbered one in `runs`.
         settings: fields of the job's spec, such as `{"training.optimizer.lr": 1e-3}`.
-        arguments: of the training program.
-        include: patterns of files that travel with the training program.
+        arguments: the command-line arguments of the training program.
+        include: shell patterns of further files that are sent to the sites with the training program.
         root: the top folder of the training program's project, as for `--root`.
         effort: size and length of automatic training.
         targets: the columns of `labels.csv` to classify by, as for `--target`; without any, the task segments.
@@ -134,7 +134,7 @@ def run(
 
     Raises:
         InputError: the job cannot start.
-        RunFailedError: it has failed.
+        RunFailedError: the job started, but did not complete.
         KeyboardInterrupt: after all processes have stopped; the same call resumes the run.
     """
     for name, value in (("arguments", arguments), ("include", include), ("targets", targets)):

@@ -117,7 +117,7 @@ def main() -> None:
 
 
 def complete_for_kubectl() -> None:
-    """Run `kubectl_complete-fedward`."""
+    """Print the shell completions for `kubectl fedward`. This is the entry point of `kubectl_complete-fedward`."""
     deprecated_local.complete_for_kubectl(app)
 
 

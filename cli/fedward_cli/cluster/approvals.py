@@ -105,7 +105,11 @@ def read_spec(found: Object) -> SiteJobSpec:
 
 
 def approve_job(request: Request, run: Kubectl = kubectl) -> None:
-    """Approve a SiteJob as it was shown, also one that was declined; if it has changed, the operator asks again."""
+    """Approve a SiteJob, even one that was declined before.
+
+    The approval names the digest that the user was shown. If the SiteJob has changed since, the site's operator
+    requires a new approval.
+    """
     approval = (f"{APPROVED}={request.details['digest']}", f"{APPROVER}={user_name(run)}")
     _annotate(request.found, (*approval, f"{DECLINER}-", f"{DECLINE_REASON}-"), run)
 

@@ -188,7 +188,7 @@ def _unpack(tar: tarfile.TarFile, folder: Folder) -> None:
 
 
 def _warnings(found: Sequence[Object]) -> Iterator[Problem]:
-    """Yield what a job's conditions say about its settings and its sites' data."""
+    """Yield the warnings about a job's settings and its sites' data, from its status conditions `found`."""
     if doubts := conditions.find(found, cautions.CONDITION):
         yield Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=doubts.get("message", ""))
     inspected = conditions.find(found, "DatasetsValid") or {}

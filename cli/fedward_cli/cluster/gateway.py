@@ -25,9 +25,10 @@ _SEND_LOG = (
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """The ε that a data set has spent, at update level and at patient level.
+    """The privacy budget that jobs have spent on a data set.
 
-    After an update without a guarantee, `updates` is None and `patients` is infinite.
+    `updates` is the ε of the gateway's noise on whole updates, and `patients` is the ε of a single patient. Once an
+    update has been sent without a privacy guarantee, `updates` is None and `patients` is infinite.
     """
 
     updates: float | None
@@ -67,10 +68,10 @@ def spent(namespace: str | None, dataset: str, budget: Budget | None, same_patie
 
 
 def cohort_key(namespace: str | None) -> bytes:
-    """Return the key of the site's pseudonyms.
+    """Read the secret key from which a site derives its patients' pseudonyms.
 
     Raises:
-        ClusterError: there is none.
+        ClusterError: the namespace has no Secret with this key.
     """
     secret = find(kubectl, "secret", naming.COHORT_KEY, namespace)
     if secret is None:

@@ -33,7 +33,7 @@ _UNREACHABLE = (
 )
 
 _context: list[str] = []
-"""`--context NAME`, if given: kubectl has no environment variable for it."""
+"""The arguments `--context NAME` for every kubectl call, or empty. kubectl has no environment variable for them."""
 
 
 class ClusterError(Exception):
@@ -105,7 +105,7 @@ def piped(arguments: Sequence[str]) -> Iterator[IO[bytes]]:
 
 @contextmanager
 def connected(arguments: Sequence[str]) -> Iterator[tuple[IO[bytes], IO[bytes]]]:
-    """Run kubectl, and give its standard input and output. It fails as `piped` does."""
+    """Run kubectl, and yield its standard input and output as byte streams. Raise a ClusterError if it fails."""
     with _started(arguments, subprocess.PIPE) as process:
         assert process.stdin is not None
         assert process.stdout is not None
@@ -184,7 +184,7 @@ def listed(run: Kubectl, kind: str, *options: str) -> list[Object]:
 
 
 def apply(run: Kubectl, documents: Sequence[Object]) -> None:
-    """Server-side apply."""
+    """Create or update Kubernetes objects by server-side apply, taking over any conflicting fields."""
     document = json.dumps({"apiVersion": "v1", "kind": "List", "items": list(documents)})
     run(["apply", "--server-side", "--force-conflicts", "--field-manager=fedward", "-f", "-"], document)
 

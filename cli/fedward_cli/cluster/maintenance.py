@@ -20,7 +20,11 @@ _PROGRAM = ("-m", "fedward_node.gateway.maintenance", "/state", "/audit", "/tls"
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The facts that a command has recorded in the audit log, and what still keeps results from leaving."""
+    """The reply of a gateway to a maintenance command.
+
+    `recorded` holds the fields that the command wrote to the audit log. `problems` lists what still prevents the
+    gateway from sending results to the hub.
+    """
 
     recorded: Mapping[str, Any]
     problems: Sequence[str]
@@ -32,7 +36,9 @@ def status(namespace: str | None) -> Outcome:
 
 
 def archive(namespace: str | None, out: Path, reason: str) -> Outcome:
-    """Move the audit log to a new folder, and begin a new chain. The gateway deletes only what the copy has.
+    """Move a gateway's audit log into the local folder `out`, and have the gateway begin a new hash chain.
+
+    The gateway deletes its log only after it has checked the digest of the copy.
 
     Raises:
         InputError: the folder is not empty.
@@ -55,7 +61,11 @@ def settle(
     *,
     accept_loss: bool,
 ) -> Outcome:
-    """Have the gateway charge what its log and the `copies` record, and go on.
+    """Have a gateway add to its privacy ledger all spending that its audit log records, so that it may send again.
+
+    `copies` are folders with exports or archives of the log, whose records count too. `successors` maps each removed
+    data set to its new name, or to None if its patients are in no other data set. With `accept_loss`, the gateway
+    resumes although a part of the log, or the key of its pseudonyms, is lost.
 
     Raises:
         InputError: a copy is no audit log.

@@ -1,4 +1,7 @@
-"""The volumes and pods of a hospital's trainers. No command can look into them, so they are deleted whole."""
+"""Find and delete the volumes and Kubernetes Jobs that trainers have left at a hospital.
+
+The CLI cannot read the files on these volumes, so it can only delete a volume as a whole.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +20,14 @@ _DELETED_WITHIN = "180s"
 
 @dataclass(frozen=True, slots=True)
 class TrainerState:
-    """What the trainer of one job has left in the cluster.
+    """The volume claim and Kubernetes Jobs that the trainer of one federated job has at a hospital.
 
     Attributes:
         job: The FederatedJob's namespace and name at the hub.
         has_ended: The job has completed, failed or been declined here, so no trainer needs the state.
         is_paused: The job has not ended, and no trainer runs.
-        has_local_layers: The state may hold trained values of `model.local`, which nothing could restore.
+        has_local_layers: The volume may hold trained layers that never leave the site (`model.local`), and that
+            therefore could not be restored.
     """
 
     site_job: str
@@ -36,7 +40,7 @@ class TrainerState:
 
     @property
     def can_be_deleted(self) -> bool:
-        """Whether the job needs nothing in the state that its next trainer could not make again."""
+        """Whether the volume can be deleted: the job has ended, or is paused and has no layers stored only there."""
         return self.has_ended or (self.is_paused and not self.has_local_layers)
 
     def delete(self, namespace: str | None) -> None:

@@ -1,4 +1,4 @@
-"""The list of commands in `fedward --help`, and the answer to a command that does not exist."""
+"""The list of commands in `fedward --help`, and the error message for an unknown command."""
 
 from __future__ import annotations
 

@@ -109,4 +109,4 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
 
 
 Report = CheckReport
-"""The name of `CheckReport` up to version 0.5."""
+"""An alias of `CheckReport`, for programs that import it by this name."""

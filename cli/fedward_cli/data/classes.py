@@ -1,4 +1,4 @@
-"""Copy a data set's classes into the parts of `data split`, and warn of rare or unevenly distributed classes."""
+"""Copy class labels into the data sets that `data split` writes, and warn of rare or unevenly spread classes."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class Classes:
     folder: Folder
 
     def add_to(self, cases: Sequence[Case]) -> list[Case]:
-        """Return the cases with their classes and table rows.
+        """Return the cases with their class labels and their rows of the label table added.
 
-        Cases that the table assigns to one patient share a patient.
+        Cases that the table assigns to the same patient get the same patient.
         """
         by_images = {case.image_files: case for case in self.folder.cases}
         classified = []
@@ -66,7 +66,10 @@ class Classes:
         return _compared(copy.cases) == _compared(cases)
 
     def notices(self, parts: Mapping[str, Sequence[Case]]) -> Iterator[Notice]:
-        """Warn of classes that are tiny in a part, or whose share differs between parts."""
+        """Yield warnings about classes that are rare in one of the new data sets, or whose share differs between them.
+
+        `parts` holds the cases of each new data set, by its name.
+        """
         counts = {}
         for name, cases in parts.items():
             members = [(case, case.patient or case.name) for case in cases]

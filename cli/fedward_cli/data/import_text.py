@@ -74,7 +74,7 @@ def refusal_lines(report: ImportReport) -> Iterator[str]:
 
 
 def _conditions(kind: Kind) -> str:
-    """List the values that tell series of one description apart."""
+    """Format the DICOM values that distinguish series with the same series description, for a drafted rules file."""
     shown = {key: sorted(values - {""}) for key, values in kind.conditions.items() if values - {"", "image"}}
     return "".join(f"  {key}: {_flow(values)}" for key, values in shown.items())
 

@@ -30,7 +30,7 @@ class Origin:
     """The folder, archive or PACS address to import from, and the options for a PACS.
 
     Attributes:
-        dataset: the data set that the command names, also in a dry run.
+        dataset: the output data set that the command names. It is set even in a dry run, which writes nothing.
     """
 
     source: str
@@ -128,7 +128,11 @@ def _sources(origin: Origin, state: Path, report: ImportReport, progress: Progre
 
 
 def _check_http_password(origin: Origin, state: Path) -> None:
-    """Warn of a password over http if it is allowed or an earlier release began the data set; otherwise refuse it."""
+    """Refuse to send a PACS password over unencrypted http, unless one of two exceptions applies.
+
+    Only a warning is printed if `--allow-http-password` was given, or if an earlier release began the import of this
+    data set.
+    """
     remedy = "use an https address"
     if not origin.source.startswith("http://"):
         remedy = "have the PACS's administrator remove its redirect to http"

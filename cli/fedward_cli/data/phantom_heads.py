@@ -80,7 +80,11 @@ HOSPITALS = (
     Hospital("east", 6, 3, 6, blur=0.0, noise=0.04),
     Hospital("west", 3, 3, 16, blur=0.6, noise=0.03),
 )
-"""The demo's hospitals. The smallest has as many test patients as it took to show a gain, so that is no evidence."""
+"""The demo's hospitals.
+
+The number of test patients at the smallest hospital was chosen so that federated training shows a gain over training
+alone. The demo is therefore no evidence of such a gain.
+"""
 
 
 def write_hospitals(out: Path, hospitals: Sequence[Hospital], seed: int = 0) -> Iterator[str]:

@@ -31,7 +31,7 @@ _SITES = ("north", "south", "east", "west")
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A written data set: its folder, the names of its cases, and the number of its patients."""
+    """One data set that `data split` has written: its folder, the names of its cases, and its number of patients."""
 
     folder: Path
     cases: tuple[str, ...]

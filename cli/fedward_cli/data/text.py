@@ -51,7 +51,7 @@ def survey_text(title: str, found: Survey) -> str:
 
 
 def survey_facts(found: Survey) -> Iterator[Fact]:
-    """Yield what a data set holds, and how it was read."""
+    """Yield the (topic, text) lines that describe a data set's cases and patients, and how its files were read."""
     if found.inspection.cases:
         sides = Counter(side for _, side in found.sides)
         tests = f", {found.declared_tests} for testing" if found.declared_tests else ""
@@ -153,7 +153,7 @@ def _statistics(statistics: Statistics) -> Iterator[Fact]:
 
 
 def _account(account: Account) -> Iterator[Fact]:
-    """Show where scans, labels and split come from, and what is left aside."""
+    """Yield the (topic, text) lines on where a data set's scans, labels and split were found, and on unused files."""
     yield "files", ", ".join(str(group) for group in account.files if group.role is not Role.UNUSED)
     if account.paths:
         source = account.sources.get("cases", "guessed; if the next line is wrong, copy it to dataset.json and edit it")

@@ -10,7 +10,10 @@ ADDRESS = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\s:/]+):([0-9]{1,5})")
 
 
 def normalised(words: Sequence[str]) -> list[str]:
-    """Move `--context` and `--kubeconfig` before the command, and give a lone `--metrics` its address."""
+    """Rewrite command-line arguments into a form that Typer can parse.
+
+    `--context` and `--kubeconfig` move before the subcommand, and `--metrics` without a value gets the default address.
+    """
     pending = list(words)
     if pending[:1] == ["__complete"]:
         return ["__complete", "--", *pending[1:]]

@@ -50,7 +50,7 @@ _KINDS = {
     ("approve", "site"): "federatedsites",
     ("approve", "name"): "sitejobs",
 }
-"""The resource that a parameter of a command names."""
+"""The Kubernetes resource type whose object names complete a parameter, by (command, parameter)."""
 _CHOICES = {
     "output": ("text", "json", "yaml"),
     "shell": ("bash", "zsh", "fish"),
@@ -61,7 +61,7 @@ _CHOICES = {
 
 
 def candidates(program: Any, words: Sequence[str]) -> list[str]:
-    """Complete the last word, which may be empty, given the program's tree of commands."""
+    """Return the shell completions of the last of `words`, which may be empty. `program` is the root command."""
     *before, begun = words or [""]
     command = program
     given: dict[str, str] = {}

@@ -24,7 +24,7 @@ Document = dict[str, Any]
 
 
 class Documents(View):
-    """Prints a document whenever the progress changes."""
+    """A progress view that prints a JSON or YAML document whenever a job's progress changes."""
 
     def __init__(self, output: Format) -> None:
         self._output = output

@@ -24,7 +24,7 @@ class MetricsPage(Collector):
         self._addresses: tuple[str, ...] = ()
 
     def follow(self, addresses: Iterable[str]) -> None:
-        """Collect from these addresses, host:port."""
+        """Set the addresses (host:port) of the processes whose metrics are collected."""
         self._addresses = tuple(addresses)
 
     def collect(self) -> Iterable[Metric]:

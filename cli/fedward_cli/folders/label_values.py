@@ -1,4 +1,7 @@
-"""`labels.json`: the values that `fedward predict` writes for a job without `data.labelValues`."""
+"""Read and write a run's `labels.json`, which gives the integer value of each region in predicted label maps.
+
+`fedward predict` uses it for a job that does not set `data.labelValues`.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ _LabelValues = RootModel[tuple[LabelValue, ...]]
 
 
 def write_label_values(out: Path, data: Data, folders: Iterable[Path]) -> None:
-    """Write `labels.json` from the job, or else from the first data set that has all its regions."""
+    """Write the label value of each region to `labels.json` in the run's folder `out`.
+
+    The values come from `data.labelValues`, or else from the first data set in `folders` that has all regions.
+    """
     from fedward_imaging.datasets.opening import find_labels  # the tracker's image has no readers of scans
     from fedward_imaging.segmentation.prediction.label_values import values_in
 

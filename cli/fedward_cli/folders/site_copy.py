@@ -1,4 +1,8 @@
-"""The folder of `fedward models get`. It holds weights and plain data, and no file that can be run."""
+"""Write and read the folder into which `fedward models get` copies a model that a hospital has received.
+
+The folder holds weights and plain data, and no file that can be run. Its receipt names the job and lists the files with
+their digests.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +30,10 @@ _AGAIN = "run `fedward models get` again"
 
 
 class KeptFiles(Protocol):
-    """A site's model store, in a gateway's pod or in a local folder."""
+    """The store of the models that a site has received, in a gateway's pod or in a local folder."""
 
     def copy(self, receipt: Receipt, name: str, out: IO[bytes]) -> None:
-        """Write one file of a kept model to `out`."""
+        """Write the file `name` of the stored model that `receipt` describes to `out`."""
 
 
 def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
@@ -121,7 +125,10 @@ def _check_weights(receipt: Receipt, weights: Path | None) -> None:
 
 
 def is_stripped_copy(weights: Path, receipt: Receipt) -> bool:
-    """Return whether a file is intact, and names the announced model as its original."""
+    """Return whether `weights` is an intact copy of the receipt's model from which `strip_weights` removed statistics.
+
+    Such a copy names the SHA-256 of its original in its header.
+    """
     return original_digest(weights) == receipt.model.sha256
 
 

@@ -107,7 +107,7 @@ def data_folders_of(run: Folder) -> dict[str, Path]:
 
 
 def run_of(weights: Path) -> Folder | None:
-    """Return the run that delivered some weights, if they still lie in its folder or in its bundle."""
+    """Return the folder of the run that produced a weights file; None if the file is not in that run or its bundle."""
     if weights.match(_WEIGHTS):
         bundle = weights.absolute().parent.parent
         run = Folder(bundle.parent)
@@ -118,7 +118,7 @@ def run_of(weights: Path) -> Folder | None:
 
 
 def runs_behind(weights: Path) -> Iterator[Folder]:
-    """Yield the run that delivered some weights, then the run that this one started from, and so on."""
+    """Yield the run that produced a weights file, then the run whose model that run started from, and so on."""
     seen = set()
     while (run := run_of(weights)) and run.out not in seen:
         seen.add(run.out)
@@ -129,7 +129,7 @@ def runs_behind(weights: Path) -> Iterator[Folder]:
 
 
 def lineage_of(weights: Path) -> tuple[Ancestor, ...]:
-    """Return the jobs that are known to have trained some weights, the newest first."""
+    """Return the jobs that are known to have trained the model in a weights file, the newest first."""
     lineage: tuple[Ancestor, ...] = ()
     for model in [run.model for run in runs_behind(weights)] or [weights]:
         earlier = earlier_model(model)
@@ -140,7 +140,10 @@ def lineage_of(weights: Path) -> tuple[Ancestor, ...]:
 
 
 def sites_that_trained(weights: Path) -> dict[str, Path | None]:
-    """Return the sites that are known to have trained some weights, each with its data folder if the run was local."""
+    """Return the sites that are known to have trained the model in a weights file.
+
+    Each site maps to its data folder if the run was local, and otherwise to None.
+    """
     folders: dict[str, Path] = {}
     for run in runs_behind(weights):
         folders = data_folders_of(run) | folders
@@ -148,7 +151,7 @@ def sites_that_trained(weights: Path) -> dict[str, Path | None]:
 
 
 def has_cohorts(weights: Path) -> bool:
-    """Return whether some weights lie in a local run that has recorded its patients."""
+    """Return whether a weights file belongs to a local run that has recorded which patients it used."""
     run = run_of(weights)
     if run is None:
         return False

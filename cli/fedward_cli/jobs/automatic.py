@@ -1,4 +1,7 @@
-"""Complete a job with `model.auto` from the data on this machine, or from the run that it resumes."""
+"""Fill in the settings of a job that has `model.auto`.
+
+They are chosen from the sites' data on this machine, or read from the run that the job resumes.
+"""
 
 from __future__ import annotations
 
@@ -173,7 +176,9 @@ def _with_available_weights(
 
 
 def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) -> bool:
-    """Return whether the effort `full` gives a plan. A small card must not fail a command that works without one.
+    """Return whether automatic configuration finds a plan for the effort `full`, and print a warning if not.
+
+    The caller then falls back to `quick`, so that a small GPU does not fail a command that works without a GPU.
 
     Raises:
         UnresolvableError: The effort `quick` gives no plan either.
@@ -188,7 +193,10 @@ def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) 
 
 
 def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str], None]) -> JobFile:
-    """Replace each target whose cells list several findings with one binary target for each finding."""
+    """Turn each multi-label column of the label table into one binary classification target for each label.
+
+    Such a column lists several medical findings in one cell.
+    """
     spec = _fields(job.job)
     given = {class_name(target["name"]): target for target in spec.get("data", {}).get("targets", ())}
     lists = {key for key in given if not all(site.target(key) for site in found.statistics.values())}
@@ -289,7 +297,10 @@ def _completed(job: JobFile, configuration: Configuration, found: SiteData | Non
 
 
 def _within_gpu_memory(job: FederatedJob, cards: Sequence[machine.Gpu], nsites: int) -> FederatedJob:
-    """Lower the default of `model.auto.memory` to a site's share of a card: local sites train at the same time."""
+    """Set `model.auto.memory`, unless the job sets it, to at most one site's share of a GPU's memory.
+
+    The sites of a local run train at the same time, so they share the GPUs.
+    """
     if not cards:
         return job
     share_mib = machine.memory_share(cards, nsites) // 2**20

@@ -1,4 +1,4 @@
-"""Announce a long training that the user has not asked for, before it starts."""
+"""Print the estimated duration before a long training whose length was chosen automatically."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a survey of a local run's sites has found."""
+"""The statistics and warnings that result from reading the data sets of a local run's sites."""
 
 from __future__ import annotations
 
@@ -46,9 +46,9 @@ def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
 
 @dataclass(slots=True)
 class SiteData:
-    """The statistics and findings from reading the data of a local run's sites.
+    """The statistics and warnings from reading the data of a local run's sites.
 
-    `statistics` leaves out the sites without usable data. Only `usable` counts the test cases.
+    `statistics` leaves out the sites without usable data. Test cases are counted in `usable`, but not in `statistics`.
     """
 
     statistics: dict[str, Statistics] = field(default_factory=dict)
@@ -59,12 +59,12 @@ class SiteData:
     """A line for each site on how its files were understood."""
 
     def targets(self) -> list[str]:
-        """Return the names of all sites' classification targets. Each finding in a column of lists is one target."""
+        """Return the names of all sites' classification targets. Each label of a multi-label column is one target."""
         names = {class_name(each.name): each.name for site in self.statistics.values() for each in site.targets}
         return list(names.values())
 
     def unsolved(self, training: Training, channels: Sequence[str] = ()) -> list[Finding]:
-        """Return the findings that a job's settings do not deal with."""
+        """Return the data warnings that still apply with these settings. Resampling, for example, resolves some."""
         solved = solved_by(
             resamples=training.spacing is not None,
             resizes=bool(training.resize),

@@ -12,7 +12,10 @@ from fedward_protocol.plan import Plan
 
 
 def guarantees(job: JobFile, plan: Plan) -> list[dict[str, Any]]:
-    """Return each different guarantee with its sites and their privacy loss."""
+    """Return the job's privacy guarantees for `fedward plan`, with one entry for sites whose guarantees are equal.
+
+    Each entry has the keys `sites`, `summary` and `privacyLoss`.
+    """
     found: dict[tuple[str, ...], list[str]] = {}
     for site, account in _accounts(job, plan, job.site_data).items():
         found.setdefault((claims.guarantee(account), *claims.privacy_loss(account)), []).append(site)
@@ -22,7 +25,8 @@ def guarantees(job: JobFile, plan: Plan) -> list[dict[str, Any]]:
 def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[str]:
     """Return warnings about the ways in which a job protects patients less than it seems to.
 
-    A job without any protection, or with foreign code, gets only the cautions of its task.
+    If the job has neither noise nor secure aggregation, or runs the researcher's own code, only the built-in task's
+    warnings about its updates are returned.
     """
     private = plan.training.differential_privacy
     # With a target, the number of patients changes no warning, and the search for the noise takes seconds.

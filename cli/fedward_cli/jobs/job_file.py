@@ -54,7 +54,7 @@ _Kind = TypeVar("_Kind", FederatedSite, SitePolicy, ConfigMap)
 
 @dataclass(frozen=True, slots=True)
 class JobFile:
-    """A valid job, with everything else in its file.
+    """A validated FederatedJob, with the sites, policies and code that its file contains.
 
     Attributes:
         path: The job's source. Relative paths in the job start at the folder that contains it.
@@ -140,9 +140,9 @@ class JobFile:
         return replace(self, job=job, documents=documents)
 
     def cautions(self, plan: Plan | None = None) -> list[str]:
-        """Return the warnings about the settings of a plan, by default the job's own.
+        """Return the warnings about doubtful settings in `plan`, which defaults to this job's plan.
 
-        Most are missing if only a hub can resolve the plan.
+        If only a hub can resolve the plan, only the spec is checked, which finds fewer of them.
         """
         of_spec = [warning] if (warning := assumed_direction(self.job.spec)) else []
         if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
@@ -211,7 +211,10 @@ class JobFile:
 
 
 def _for_a_hub(document: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Set `waitForRepair` in a FederatedJob that leaves it out, because a replacement job would need new approvals."""
+    """Return a manifest in which a FederatedJob has `waitForRepair: true`, unless it sets that field itself.
+
+    On a cluster, replacing a failed job would need new approvals from the hospitals.
+    """
     if document["kind"] != "FederatedJob" or "waitForRepair" in document["spec"]:
         return document
     return {**document, "spec": {**document["spec"], "waitForRepair": True}}

@@ -35,7 +35,10 @@ _SHARE_UNIT_NBYTES = 2**28
 _LEAST_SHARE_NBYTES = 2**29
 """The least GPU memory for a site. With less, even the effort `quick` gets smaller batches than on a CPU."""
 _MODELS_A_ROUND = 4
-"""The most disk space that accepting an update takes, in model sizes: the update, the next model and two moments."""
+"""The disk space that the aggregator needs to accept an update, as a multiple of the model's size.
+
+It stores the update, the next model and the two moments of the server's optimiser.
+"""
 _RECORDS_NBYTES = 2**20
 
 
@@ -124,7 +127,7 @@ def gpu_shortage(plan: Plan) -> str | None:
 
 
 def visible_gpus(plan: Plan) -> dict[str, str]:
-    """Return CUDA_VISIBLE_DEVICES by site; empty where the variable stays as it is."""
+    """Return the value of CUDA_VISIBLE_DEVICES for each site of a local run; empty if the variable needs no change."""
     if not (gpus() or _examine()["problem"]):
         return {}
     if script := plan.model.script:  # it may use a card without PyTorch, and its need for memory is unknown

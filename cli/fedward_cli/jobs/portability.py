@@ -1,4 +1,4 @@
-"""What a training program finds on this machine, but not at a hospital: files, packages and the network."""
+"""Warn of files, packages and network access that a training program has here, but would lack at a hospital."""
 
 from __future__ import annotations
 

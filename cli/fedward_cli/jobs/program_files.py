@@ -1,4 +1,4 @@
-"""The files that travel with a training program: the modules that it imports, and those of `--include`."""
+"""Collect the files that are sent to the sites with a training program: its imports, and those of `--include`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ def included_paths(program: Path, patterns: Sequence[str], data: Collection[Path
         data: the sites' folders, resolved.
 
     Raises:
-        InputError: a pattern matches nothing, or a file must not travel.
+        InputError: a pattern matches nothing, or matches a file that is outside the program's folder, is a site's data,
+            or has an unsupported name.
     """
     root = program.parent.resolve()
     paths: set[str] = set()
@@ -132,7 +133,7 @@ def _imported_files(tree: ast.Module, path: Path, folder: Path) -> Iterator[Path
 
 
 def syntax_nodes(script: Script) -> Iterator[ast.AST]:
-    """Yield the nodes of all modules of a program, each before its children."""
+    """Yield the AST nodes of all Python files of a training program, each node before its children."""
     for key, text in script.files.items():
         if key.endswith(".py"):
             with suppress(SyntaxError, ValueError):  # reported when the program starts

@@ -1,6 +1,7 @@
-"""A training program inside a project, whose root `--root` names.
+"""Package a training program that is part of a larger project, whose top folder `--root` names.
 
-The job gets a generated entry file at that root, so its plan needs nothing that hospitals of earlier releases lack.
+A generated entry file in that folder starts the program. To a site the job is therefore an ordinary script, which sites
+on earlier releases can run too.
 """
 
 from __future__ import annotations
@@ -29,18 +30,22 @@ sys.path.insert(0, str(program.parent))
 runpy.run_path(str(program), run_name="__main__")
 '''
 MARKERS = (".project-root", ".here")
-"""Libraries find a project's root by these files. Hidden files do not travel, so they are created empty."""
+"""The hidden files by which libraries find a project's root.
+
+Hidden files are not sent to the sites, so the generated entry file creates them there as empty files.
+"""
 
 
 def project_files(
     program: Path, root: Path, patterns: Sequence[str], data: Collection[Path]
 ) -> tuple[list[str], dict[str, str]]:
-    """Return the relative paths of a project's files, and their contents by ConfigMap key, including `ENTRY`.
+    """Return the relative paths of the project's files that a job needs, and their contents by ConfigMap key.
 
-    A package that the program lies in or imports travels whole, because a configuration may name any of its modules.
+    The contents also include a generated entry file, which starts `program`. A package that contains the program, or
+    that the program imports, is included whole, because a configuration file may name any of its modules.
 
     Raises:
-        InputError: the program is not below the root, or a file must not travel.
+        InputError: the program is not below the root, or a file may not be sent to the sites.
     """
     root = root.expanduser().resolve()
     program = program.parent.resolve() / program.name
@@ -64,7 +69,11 @@ def project_files(
 
 
 def entry_beside(program: Path, script: Script) -> Path:
-    """Return where a job's entry file lies, or would lie, in the researcher's folders."""
+    """Return the local path of a job's entry file.
+
+    This is `program` itself, or for a job made with `--root` the path that the generated entry file would have in the
+    project's top folder.
+    """
     if script.entry != ENTRY:
         return program
     program = program.parent.resolve() / program.name

@@ -19,7 +19,7 @@ from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Perc
 from fedward_protocol.tensors import STATISTICS, Layout, blocks
 
 Shares = dict[str, float]
-"""The share of each tensor's values that is not zero; tensors of zeros are left out."""
+"""The fraction of non-zero values in each tensor, by tensor name. Tensors that are all zero are left out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,10 @@ class FirstModel:
 
 
 def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> dict[str, str]:
-    """Return the section `traffic` of `fedward plan`; `required` are the hospitals' own filters by site."""
+    """Estimate a job's uploads and downloads, as the section `traffic` of `fedward plan`.
+
+    `required` holds the privacy filters that each site's policy adds to those of the job.
+    """
     layout = model.layout
     chains = _chains(plan, required)
     updates = [_update(plan, model, filters) for filters in chains]

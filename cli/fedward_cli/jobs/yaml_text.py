@@ -71,7 +71,7 @@ def _place(mark: Any) -> str:
 
 @dataclass(slots=True)
 class _Node:
-    """The size of a value with its aliases expanded."""
+    """The size and depth that a YAML value has once its aliases are expanded."""
 
     anchor: str | None = None
     text: str | None = None

@@ -1,4 +1,8 @@
-"""Copy the cohorts of the jobs that trained `model.initial` into a local run, as a hospital's gateway keeps them."""
+"""Keep each patient in the same split when a local run starts from an earlier run's model (`model.initial`).
+
+A cohort is a site's record of the patients that a job used, and of their splits. A hospital's gateway keeps the cohorts
+of earlier jobs. A local run has new gateways, so the cohorts are copied from the earlier runs.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,10 @@ _OTHER_DATA = "another folder"
 
 
 def adopt_cohorts(folder: Folder, plan: Plan) -> None:
-    """Copy the ancestors' cohorts to each site that has not fixed its own, so that patients keep their split."""
+    """Copy the patient records of the jobs that trained `model.initial`, so that patients keep their split.
+
+    A site that has already recorded its patients for this run is skipped.
+    """
     if not plan.ancestors:
         return
     key = key_id(key_file(folder).read_bytes())
@@ -39,7 +46,7 @@ def adopt_cohorts(folder: Folder, plan: Plan) -> None:
 
 
 def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
-    """Remove the scan fingerprints from the cohorts that `adopt_cohorts` copied.
+    """Remove the scan fingerprints from the earlier jobs' patient records that `adopt_cohorts` copied.
 
     The record of which patients were used stays. Call this after the run's gateways have stopped.
     """

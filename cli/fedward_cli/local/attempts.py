@@ -1,4 +1,4 @@
-"""Begin an attempt in a run's folder, unless that holds a run of another plan or on other data."""
+"""Record each start or resumption (an attempt) of a local run, and refuse a folder with another plan or other data."""
 
 from __future__ import annotations
 

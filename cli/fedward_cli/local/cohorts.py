@@ -1,4 +1,8 @@
-"""The cohorts of a local run: their key, their use by baselines and examples, and notes on changed data."""
+"""Use the cohorts of a local run. A cohort is a site's record of the patients that a job uses, and of their splits.
+
+This module creates the key of the patients' pseudonyms, gives baselines and examples the same split as the training,
+and warns if the data have changed.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +31,9 @@ def key_file(folder: Folder) -> Path:
 
 
 def ensure_key(folder: Folder) -> None:
-    """Create the cohort key at a run's first start. Unlike the run's certificates, the key is never replaced.
+    """Create the secret key of the patients' pseudonyms at a run's first start. The key is never replaced.
 
-    A run that starts from another run's model takes that run's key, so that their cohorts can be compared.
+    A run that starts from another run's model takes that run's key, so that a patient has the same pseudonym in both.
     """
     if key_file(folder).exists():
         return
@@ -46,7 +50,7 @@ def cohort_variables(folder: Folder) -> dict[str, str]:
 
 
 def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
-    """Yield how each site's data have changed since the run began."""
+    """Yield a problem for each way in which a site's data have changed since the run began."""
     for site in plan.sites:
         for note in _cohort(folder, site).notes():
             yield Problem.of(DATA_CHANGED, note, site=site)

@@ -145,7 +145,11 @@ def _archive(folder: Folder, plan: Plan) -> Path:
 
 
 def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
-    """Yield what a reader of a continued run's results must know: changed data, schedule jumps and repeated tests."""
+    """Yield warnings about changed data, and about the effects of continuing a run or starting from a trained model.
+
+    They cover scored patients who trained the initial model, a learning-rate schedule that changed with the number of
+    rounds, and test patients who were scored more than once.
+    """
     yield from cohort_notes(folder, plan)
     yield from scored_after_training(folder, plan)
     optimizer = plan.training.optimizer

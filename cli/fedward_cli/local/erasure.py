@@ -26,7 +26,10 @@ _PICTURE = b"data:image/"
 
 
 class SiteFiles:
-    """The files of one site in a run that has cohorts. Hold the folder's lock to erase any."""
+    """Finds and erases patients' data among the files that a local run has written for one site.
+
+    The run must have recorded its patients. Hold the lock of the run's folder while erasing.
+    """
 
     def __init__(self, folder: Folder, site: str) -> None:
         self._folder = folder
@@ -36,7 +39,7 @@ class SiteFiles:
         self._cohort = CohortStore(folder.gateway(site)).cohort(self._plan.job.uid)
 
     def copies_of(self, pseudonyms: Collection[str]) -> list[Copy]:
-        """Return all copies of these patients' data in the site's files."""
+        """Return the files and folders that the run has written for this site and that hold data of these patients."""
         selection = Selection(self._key, self._cohort, pseudonyms)
         copies = [*copies_at_rest(self._folder.trainer(self._site), selection), *self._beyond_the_trainer(selection)]
         examples = self._folder.out / EXAMPLES / f"{self._site}.npz"
@@ -45,7 +48,7 @@ class SiteFiles:
         return copies
 
     def copies_of_departed(self) -> list[Copy]:
-        """Return the copies outside the trainer's folder of the data of patients who opted out during the run."""
+        """Return the files outside the trainer's folder that hold data of patients who opted out during the run."""
         if not (departed := self._cohort.departed()):
             return []
         selection = Selection(self._key, self._cohort, departed, suspects_strangers=False)
@@ -54,12 +57,12 @@ class SiteFiles:
         return [copy for copy in self._beyond_the_trainer(selection) if copy.path.parts[-2:] not in present]
 
     def of_own_program(self) -> Path | None:
-        """Return the folder in which a researcher's program may have stored anything, if there is one."""
+        """Return the state folder of a researcher's own program, which may hold anything; None if there is none."""
         state = self._folder.trainer(self._site) / "program"
         return state if state.exists() and not self._plan.model.is_built_in else None
 
     def erase(self, copies: Sequence[Copy], cause: Cause) -> None:
-        """Record the erasure in the site's audit log, and carry it out.
+        """Remove a patient's data from the files `copies`, after recording the erasure in the site's audit log.
 
         Raises:
             RefusedError: AUDIT_FAILED; nothing was erased.
@@ -92,9 +95,9 @@ def erase_departed(folder: Folder) -> None:
 
 
 def _in_report(out: Path) -> Iterator[Copy]:
-    """Yield the run's report as a copy if it contains pictures, which show validation cases.
+    """Yield the run's report as a file to erase from, if it contains pictures, which show validation cases.
 
-    Erasing that copy rewrites the report with the remaining examples.
+    Erasing writes the report again with the remaining pictures.
     """
     from fedward_cli.report import write_report
 

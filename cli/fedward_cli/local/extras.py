@@ -1,4 +1,4 @@
-"""What a run can add to its model: baselines to compare it with, and example slices for the report."""
+"""The steps after a local run's training: baseline models, example slices, label pages and a MONAI checkpoint."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ _MAX_EXAMPLE_SITES = 4
 def trainer(
     folder: Folder, supervisor: Supervisor, say: Callable[[str], None], forkserver: Path | None = None
 ) -> Train:
-    """Return a function that runs the trainer; failures are reported, not raised, as the model is there already."""
+    """Return a function that runs the trainer in a subprocess for a step after training, such as a baseline.
+
+    A failure is reported through `say` and not raised, because the run has already delivered its model.
+    """
     gpus = itertools.cycle(visible_gpus(folder.read_plan()).values())
 
     async def train(name: str, threads: int, *arguments: str) -> bool:

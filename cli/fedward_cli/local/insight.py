@@ -1,4 +1,4 @@
-"""What a local run adds to its result, because it can read the sites' folders, which a hub cannot."""
+"""Add facts from the sites' folders to the result of a local run. A hub cannot read these folders."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def has_synthetic_data(job: JobFile) -> bool:
 
 
 def with_insight(result: Result, folder: Folder, job: JobFile, plan: Plan) -> Result:
-    """Add what the data folders and the trainers' files show to the result of a run that has ended."""
+    """Return the result of an ended run with each site's validation fold, and with warnings about its labels, added."""
     sites = result.sites
     if plan.model.is_built_in:
         sites = tuple(each.model_copy(update={"validation_fold": _fold(job.data_folder(each.name))}) for each in sites)
@@ -34,7 +34,10 @@ def with_insight(result: Result, folder: Folder, job: JobFile, plan: Plan) -> Re
 
 
 def wrong_labels_learnt(result: Result, folder: Folder) -> Iterator[Problem]:
-    """Yield the faults of labels that were found before a run was continued, and that its last check does not show."""
+    """Yield a warning for each site whose labels looked wrong before the run was continued with more rounds.
+
+    The earlier rounds have trained on those labels. A site whose latest label check reports the same fault is skipped.
+    """
     earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
     latest = {site.name: site.label_check.reason for site in result.sites if site.label_check}
     faults = {}
@@ -54,9 +57,10 @@ def wrong_labels_learnt(result: Result, folder: Folder) -> Iterator[Problem]:
 
 
 def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> Iterator[Problem]:
-    """Yield a problem for each site at which the model firmly contradicts a single label.
+    """Yield a problem for each site at which the model's prediction confidently contradicts at least one case's label.
 
-    The result is passed on, so sites whose `minCases` is above 1 are left out.
+    This reveals something about one patient, and `result.json` is shared with others. Sites whose policy forbids that,
+    by a `minCases` above 1, are therefore left out.
     """
     for site in result.sites:
         has_no_common_fault = site.label_check is not None and site.label_check.reason == NO_FAULT

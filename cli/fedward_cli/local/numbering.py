@@ -93,7 +93,10 @@ def _is_false_start(path: Path) -> bool:
 
 
 def clear_false_start(folder: Folder, job: JobFile) -> None:
-    """Free a locked folder in which another plan ended without results. Audit logs and privacy ledgers stay."""
+    """Delete the state of another job's run that ended without any result, so that `job` can use the folder.
+
+    The caller holds the folder's lock. Audit logs and privacy ledgers stay.
+    """
     if not _is_false_start(folder.out) or is_run_of(folder.out, job):
         return
     for path in (folder.aggregator, folder.run / "trainers", folder.attempt, folder.plan, folder.out / RESULT):

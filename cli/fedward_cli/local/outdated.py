@@ -1,7 +1,7 @@
-"""Find out whether the data have changed since a local run.
+"""Find out whether the sites' data have changed since a local run.
 
-The times of files show where to look. One digest for each site then tells a change from a restored copy or from new
-permissions. No list of files is stored, because it would name patients.
+File timestamps show whether a change is possible. One digest of each site's files then distinguishes a real change from
+a restored copy or new permissions. No list of files is stored, because it would name patients.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ def record_data(result: Result, folder: Folder, data: Mapping[str, Path]) -> Non
 
 
 def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
-    """Record in the result of a completed run which sites' files have changed since, and return it."""
+    """Return a completed run's result with a warning for each site whose data files have changed since the run.
+
+    `result.json` is written again if its warnings change.
+    """
     problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
     for site, root in data.items():
         files = _files(root, folder)

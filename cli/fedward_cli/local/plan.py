@@ -105,7 +105,10 @@ def caveats(job: JobFile) -> Iterator[str]:
 
 
 def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Iterator[str]:
-    """Yield a warning if noise or filters leave little to learn; `found` saves reading the data again."""
+    """Yield warnings if differential privacy or privacy filters would keep the model from learning much.
+
+    `found` holds the sites' statistics. If it is None, they are computed when they are needed.
+    """
     yield from _filter_warnings(job, plan)
     if not can_be_estimated(plan):
         return

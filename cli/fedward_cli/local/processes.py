@@ -37,7 +37,7 @@ SHARED_FORKSERVERS = "FEDWARD_SHARED_FORKSERVERS"
 """Environment variable that names a folder of fork servers which outlive a run, as those of the tests do."""
 _BACKOFF = Backoff(first=0.2, cap=10.0)
 _OF_OPTIMISERS = "torch._dynamo"
-"""The module that torch imports with the first optimiser, which takes as long as importing torch itself."""
+"""The module that torch imports when the first optimiser is created. That takes as long as importing torch itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,10 +74,11 @@ class Addresses:
 
 
 class Commands:
-    """The commands of one attempt: the same programs as in a cluster.
+    """Builds the command lines of a local run's processes, which are the same programs as in a cluster.
 
-    With `forkserver`, the path for a socket in a private folder, they start as forks where that is possible: training
-    programs from one server, and all other processes from a second one, which has imported no code of a job.
+    If `forkserver` gives a socket path in a private folder, processes are forked from servers that have already
+    imported the slow modules, where that is possible. Training programs come from one server. All other processes come
+    from a second one, which has imported no code of a job.
 
     Attributes:
         programs_socket: The socket of the fork server for training programs, if there is one.

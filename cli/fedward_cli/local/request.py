@@ -86,7 +86,7 @@ class Request:
         return [{"name": name, "classes": list(classes)} if classes else {"name": name} for name, classes in targets]
 
     def _shorthands(self, external: Sequence[str]) -> list[Override]:
-        """Return the overrides for the given flags that set a field, such as `--rounds`."""
+        """Return the spec overrides for the flags that stand for a field, such as `--rounds` for `rounds.count`."""
         flags = [
             Override("rounds.count", self.rounds, "--rounds"),
             Override("data.targets", self._targets() or None, "--target"),
@@ -105,6 +105,6 @@ def _folders(sites: Sites, flag: str, argument: str) -> dict[str, Path]:
 
 
 def override(name: str, value: object) -> str:
-    """Return the `--set` option for a value. Version 0.2 released this; new code passes an `Override`."""
+    """Format a field's name and value as the NAME=VALUE argument of `--set`."""
     text = json.dumps(value, default=lambda each: each.tolist() if hasattr(each, "tolist") else os.fspath(each))
     return f"{name}={text}"

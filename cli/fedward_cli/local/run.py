@@ -73,7 +73,7 @@ COMPLETED, FAILED = 0, 3
 REFUSED = 4
 """Exit code of a trainer that cannot take part."""
 _ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.MASKS_LOST, Reason.DEADLINE_EXCEEDED, Reason.CANCELLED)
-"""The reasons with which the aggregator dismisses sites that did nothing wrong."""
+"""The reasons for dismissing a site that concern the whole job, and are no fault of that site."""
 _GRACE_S = 5.0
 """How long processes may take to finish by themselves once the job is over."""
 _POLL_S = 2.0
@@ -199,7 +199,7 @@ class _Run:
     on_metrics: Callable[[Iterable[str]], None]
     stop: threading.Event
     cautions: list[str]
-    """Why the model may learn little from these data."""
+    """The warnings that noise or privacy filters may keep the model from learning much."""
     started_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     history: History = field(init=False)
     supervisor: Supervisor = field(init=False)
@@ -209,7 +209,7 @@ class _Run:
     refusals: dict[str, int] = field(default_factory=dict)
     is_synthetic: bool = False
     forkserver: Path | None = None
-    """The socket of the process that has imported torch, once it is started. The extras use it too."""
+    """The socket of the fork server that has imported torch, once it runs. Baselines and examples use it too."""
 
     async def supervised(self, before: Result | None, *, baselines: bool, report: bool) -> Result:
         """Train unless the run has completed before, then add baselines, examples and report. A signal stops this."""
@@ -405,7 +405,7 @@ class _Run:
         return failure
 
     async def _wait_while_viable(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> None:
-        """Wait until the aggregator has ended, the first model has failed, or too few sites are left."""
+        """Wait until the aggregator has ended, creating the initial model has failed, or too few sites are left."""
         aggregator = tasks["aggregator"]
         initialise = tasks.get("initialise")
         pending: set[asyncio.Future[Any]] = {observer, *tasks.values()}

@@ -1,4 +1,4 @@
-"""Show kept models, and choose one by name."""
+"""List the models that a hospital has received, and choose one by name."""
 
 from __future__ import annotations
 

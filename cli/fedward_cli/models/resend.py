@@ -1,4 +1,7 @@
-"""Deliver a model again with a job of no rounds, which passes the site's policy and audit log like any other."""
+"""Send a finished job's model to a site again, by means of a new job with zero rounds.
+
+Like any other job, it is checked against the site's policy and recorded in its audit log.
+"""
 
 from __future__ import annotations
 
@@ -35,9 +38,10 @@ def find_completed(name: str, namespace: str | None) -> tuple[Object, Plan]:
 
 
 def delivery_job(job: Object, plan: Plan, site: str) -> Object:
-    """Return a FederatedJob that has one site evaluate and keep a job's model.
+    """Return a FederatedJob with zero rounds, in which `site` evaluates and stores the model of the finished `job`.
 
-    Its settings are the plan's: `model.auto` would choose others from the statistics of this site alone.
+    The settings are copied from `plan`, because `model.auto` would choose different ones from the statistics of this
+    site alone.
 
     Raises:
         InputError: the site was not part of the job, or could not use the model.

@@ -23,7 +23,7 @@ _MOST_NAMES = 8
 
 
 def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: History) -> Evaluations:
-    """Return each site's evaluations of this model, and of no other."""
+    """Return the sites' evaluations of `model`, by split and site. Evaluations of other rounds' models are ignored."""
     found: Evaluations = {split: {} for split in SPLITS}
     summaries = history.summaries(model.round)
     for site in sites:
@@ -38,7 +38,10 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
 
 
 def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterator[str]:
-    """Yield a sentence for each reason why a completed job's scores leave out sites; `regions` as in `Pool`."""
+    """Yield a sentence for each reason why a completed job's scores leave out sites.
+
+    `regions` are the structures that a built-in segmentation predicts.
+    """
     validated = [name for name, site in found["validation"].items() if not _is_empty(site)]
     unscored = [site for site in plan.training_sites if site not in validated]
     if validated and unscored:
@@ -62,7 +65,10 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
 
 
 def departures(history: History) -> Iterator[str]:
-    """Yield a sentence for the validation and the test scores that sites withhold since a held-out patient left."""
+    """Yield sentences that name the sites which withhold scores because a validation or test patient has left.
+
+    Comparing the scores with and without that patient would reveal the patient's diagnosis.
+    """
     cause = "because scores with and without a patient who has left would reveal that patient's diagnosis"
     if sites := [site.name for site in history.status.sites if WITHHELD in site.metrics]:
         yield Advice(
@@ -97,7 +103,10 @@ def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Itera
 
 
 def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
-    """Return each site's metrics that enter a mean. A pooled AUC also covers sites without an AUC of their own."""
+    """Return, by site, the names of the metrics that the site contributes to means over all sites.
+
+    The AUC is left out if it is pooled from histograms, because a site then contributes without an AUC of its own.
+    """
     # Noisy sums enter the mean even if the noise hides their site's own score.
     if with_noise := {name: set(site.summaries.noisy.means) for name, site in sites.items() if site.summaries.noisy}:
         return with_noise

@@ -12,7 +12,10 @@ from fedward_protocol.privacy.loss import Loss, held_out_loss, loss_of_updates, 
 
 
 def of_patients(plan: Plan, training_patients: int, image: str | None = None) -> PrivacyLoss | None:
-    """Return a training patient's privacy loss; None without noise, or if only the researcher's code claims it."""
+    """Return the (ε, δ) that a job costs one training patient.
+
+    Return None if training adds no noise, or if the job runs the researcher's own code, whose noise cannot be verified.
+    """
     return None if plan.model.runs_foreign_code(image) else _record(training_loss(plan, training_patients))
 
 

@@ -111,13 +111,15 @@ async def _read(
 
 
 class History:
-    """Writes each round and each site's part in it once, whatever the order and number of observations.
+    """Collects the aggregator's reports on a job, and writes them to `metrics.jsonl` and `rounds.jsonl`.
+
+    Each round, and each site's record of a round, is written once, even if reports are repeated or arrive out of order.
 
     Attributes:
         records: Each site's record of each round, as in `metrics.jsonl`.
         closed: The closed rounds by number.
         status: The latest status.
-        tests: The sites' tests, by site and the model's digest.
+        tests: The sites' evaluations on their test patients, by site and the model's digest.
     """
 
     def __init__(self, out: Path) -> None:
@@ -137,7 +139,7 @@ class History:
         self._summaries: dict[int, dict[str, bytes]] = {}
 
     def summaries(self, model_round: int) -> dict[str, Summaries]:
-        """Return each site's summaries of its validation scores for the model of this round."""
+        """Return, by site, the sums and histograms of the validation scores for the model of this round."""
         stored = sorted(self._summaries.get(model_round, {}).items())
         return {site: Summaries.read(pb.Summaries.FromString(content)) for site, content in stored}
 
@@ -254,7 +256,10 @@ def _measure(measure: pb.UpdateMeasure) -> UpdateMeasure:
 
 
 def means(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, Mean]:
-    """Convert metrics, without the mark `WITHHELD`, and without sums that are infinite or not a number."""
+    """Convert protobuf metrics to `Mean` records.
+
+    Sums that are infinite or NaN are dropped. So is the placeholder that a gateway sends in place of withheld scores.
+    """
     return {
         name: Mean(sum=mean.sum, count=mean.count)
         for name, mean in sorted(metrics.items())

@@ -55,7 +55,7 @@ WRONG_DIRECTION = "WrongDirection"
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """How and when a run ended; `parameters` counts those of its model."""
+    """How and when a run ended. `parameters` is the number of the model's parameters."""
 
     state: State
     finished_at: datetime | None = None
@@ -283,7 +283,11 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
 
 
 def with_delivered_file(result: Result, folder: Folder, plan: Plan) -> Result:
-    """Return a result that describes the file that `deliver` has written, if that differs from the aggregator's."""
+    """Return the result with the digest and size of the model file that `deliver` has written.
+
+    Only a linear head's file differs from the aggregator's model, because statistics are removed from it. The
+    aggregator's digest is then kept as `announced_digest`.
+    """
     if result.model is None or not has_exact_head(plan):
         return result
     file = digest_file(folder.model)

@@ -17,15 +17,16 @@ PREPARE = "prepare"
 
 @dataclass(frozen=True, slots=True)
 class SiteProgress:
-    """One site's part in a job.
+    """The current state of one site in a job.
 
     Attributes:
         reason, message: Why it is in this state.
         value: The job's metric on this site's validation cases.
         stage, fraction: What the trainer is doing; known for local runs only.
         evaluated_round: The round of the model on which `value` was measured; None if it is unknown.
-        label_code, label_message: The verdict on its labels, once there is one.
-        unusual_updates: The statement of each verdict on its updates, with the verdict's code.
+        label_code, label_message: The outcome of comparing the site's labels with the model's predictions, once there
+            is one.
+        unusual_updates: The (code, message) of each warning about the site's updates.
     """
 
     name: str
@@ -74,7 +75,7 @@ class Progress:
 
     @property
     def is_comparing(self) -> bool:
-        """Whether the rounds are over, and the sites test the model and train alone."""
+        """Whether the rounds are over, and each site now trains a model alone to compare it with the federated one."""
         return self.trains_alone and self.state == "Evaluating"
 
 

@@ -38,7 +38,11 @@ def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = Fals
 
 
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
-    """Yield the warnings that local sites' programs have left in their state folders."""
+    """Yield warnings about the sites' training programs, from the marker files in their state folders.
+
+    A program may have changed no weight, not loaded the global model, imported modules that the job lacks, or changed
+    files that all local sites share.
+    """
     # The tracker's image lacks these modules.
     from fedward.exchange import NOT_LOADED, NOT_LOADED_WARNING, UNCHANGED, UNCHANGED_REMEDY
     from fedward.working_folder import LEFT_BEHIND, SHARED

@@ -44,7 +44,7 @@ class Inputs:
 
     Attributes:
         warnings: The warnings about DICOM series that are left out or doubtful.
-        account: How each input file that is not DICOM was used.
+        account: Which of the input files that are not DICOM were used, and why the others were not.
         dicom_files: The number of DICOM files. An archive counts as one.
     """
 
@@ -138,7 +138,11 @@ def predict_all(
 
 
 def show_doubts(noted: Sequence[str], written: int, gaps: Sequence[str]) -> None:
-    """Print how many results need a look, and whether a check was missing."""
+    """Print how many predictions have a warning and need a review, and whether a check was not possible.
+
+    `noted` names the predictions with a warning, `written` counts all predictions, and `gaps` lists the checks that
+    could not be made.
+    """
     if not written:
         return
     if noted:
@@ -170,7 +174,7 @@ def with_progress(cases: Sequence[Case], console: Console, device: str) -> Itera
 
 
 def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None) -> Inputs:
-    """Find the scans among the inputs, and account for all other files.
+    """Find the scans to predict among the input paths, and record which other files were found and left unused.
 
     Raises:
         InputError: an input is missing, or has no scan.
@@ -221,7 +225,7 @@ def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Out
 
 
 def cause_of(error: BaseException) -> str:
-    """Return the first line of what went wrong."""
+    """Return the first line of an exception's message, after unwrapping the RuntimeErrors that MONAI adds."""
     # MONAI wraps an error in others that only name the transform.
     while isinstance(error, RuntimeError) and error.__cause__ is not None:
         error = error.__cause__

@@ -149,4 +149,4 @@ def _encoded(row: Sequence[object]) -> bytes:
 
 
 classify_all = predict
-"""The name of `predict` in earlier releases."""
+"""An alias of `predict`, for programs that import it by this name."""

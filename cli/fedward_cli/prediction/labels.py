@@ -27,7 +27,8 @@ class Labels:
     """The label values of the regions in a predicted label map.
 
     Attributes:
-        data: The model's regions; a data set can supply details that an earlier bundle lacks.
+        data: The job's `data` section, which defines the regions. If a bundle of version 0.1 lacks their labels, these
+            can come from a data set.
         values: Each region's label value, in painting order: a later region covers an earlier one.
         source: The origin of the values, for messages.
         warnings: What had to be assumed.
@@ -40,7 +41,10 @@ class Labels:
 
 
 def choose_labels(model: TrainedModel, given: Sequence[str], dataset: Path | None) -> Labels:
-    """Choose the label values from the options, else from the model or its run, else from a convention.
+    """Choose the integer value that each region gets in the predicted label maps.
+
+    The values come from `--label` (`given`) or `--labels-from` (`dataset`). Without these, they come from the model's
+    files, its training data or a convention, in that order.
 
     Raises:
         InputError: the options or the run's files do not fit the model.

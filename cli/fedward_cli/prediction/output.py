@@ -25,7 +25,7 @@ class Output:
     """Writes the label maps and `volumes.csv` into the `--out` folder. Nothing is written before `begin`.
 
     Attributes:
-        noted: the names of the results that have a note.
+        noted: the names of the scans whose prediction has a warning in `volumes.csv`.
 
     Raises:
         InputError: a result would replace a scan, or an earlier result without `overwrite`.

@@ -1,4 +1,4 @@
-"""`outlines.html`: the most doubtful results of `fedward predict`, drawn over their scans."""
+"""Write `outlines.html`, which draws the predictions of `fedward predict` that most need a review over their scans."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compute the limits on what a job reveals about one site's patients, from the rules that enforce them."""
+"""Compute a job's privacy guarantees at one site, from the same rules that the gateway and the trainer enforce."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ class Account:
     """The privacy protection of a job at one site. A privacy loss is None if the job lacks that kind of noise.
 
     Attributes:
-        allowance: What the gateway enforces.
+        allowance: The gateway's rules for what may leave the site in this job.
         privacy: The privacy section of the site's policy for the job's data set.
-        share: What the site's operator sends of the data set; None if the policy is not known.
-        is_foreign: The researcher's code runs, so `training` and `held_out` are only its claims.
+        share: What the site sends to the hub about the data set each day, such as "counts" or "statistics"; None if the
+            policy is not known.
+        is_foreign: The job runs the researcher's own code, so `training` and `held_out` cannot be verified.
         whole_site: The privacy loss of the site's whole data set through its updates, given the gateway's noise.
         training: The privacy loss of a training patient, given the trainer's noise.
         held_out: The privacy loss of a validation or test patient, given the noise on the scores.
@@ -41,7 +42,10 @@ class Account:
 
     @property
     def may_bypass_gateway(self) -> bool:
-        """Whether data can leave without filter or record. Fedward's own programs connect only to the gateway."""
+        """Whether the researcher's own code runs in pods whose network lets it send data past the gateway.
+
+        Such data would be neither filtered nor audited. Fedward's own programs connect only to the gateway.
+        """
         return self.is_foreign and self.has_open_network
 
     @property
@@ -64,14 +68,17 @@ class Account:
 
     @property
     def sends_exact_vote(self) -> bool:
-        """Whether updates carry the validation patients' vote on post-processing, without enough gateway noise."""
+        """Whether updates carry the site's vote on `training.largestComponent` without enough gateway noise.
+
+        The vote reveals whether keeping only the largest component helps on the site's validation patients.
+        """
         return self.sends_updates and bool(self.plan.training.largest_component) and not self.protects_site
 
     @property
     def scores_exact_layers(self) -> bool:
-        """Whether the site sends the scores of a model whose local layers have no privacy guarantee.
+        """Whether the site sends the scores of a model whose site-specific layers have no privacy guarantee.
 
-        Local layers pass no filter, so only noise in training can protect them.
+        These layers (`model.local`) never pass the gateway's filters, so only noise in training can protect them.
         """
         return self.sends_updates and self.sends_scores and bool(self.plan.model.local) and not self.protects_training
 
@@ -133,7 +140,10 @@ def account_of(
 
 
 def allowance_of(plan: Plan, site: str, policy: SitePolicySpec | None) -> Allowance:
-    """Return what the gateway will enforce; without a policy, the job's own protection."""
+    """Return the gateway's rules for what may leave a site in this job.
+
+    Without a policy, only the job's own settings count.
+    """
     privacy = policy.privacy if policy else Privacy()
     export = policy.export if policy else Exported()
     return Allowance.of(
@@ -149,7 +159,10 @@ def allowance_of(plan: Plan, site: str, policy: SitePolicySpec | None) -> Allowa
 
 
 def _loss_of_filters(plan: Plan, allowance: Allowance, repeats: float) -> Loss | None:
-    """Return the strongest guarantee of any filter. It holds for any two updates, so also for a changed diagnosis."""
+    """Return the smallest privacy loss that any of the gateway's Gaussian noise filters gives; None if there is none.
+
+    The bound holds between any two updates, so it also covers a change of a patient's diagnosis.
+    """
     losses = []
     for rule in allowance.filters:
         if isinstance(rule, GaussianNoise):

@@ -1,4 +1,4 @@
-"""Describe an `Account` in sentences: what is guaranteed, with which ε, and what is not."""
+"""Describe a job's privacy protection at one site in sentences: what is guaranteed, with which ε, and what is not."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _SHARED = {"counts": "the data set's daily count", "statistics": "the data set's
 
 
 def guarantee(account: Account) -> str:
-    """Return one sentence with all that is guaranteed, and all that is not."""
+    """Return one sentence on which of a job's outputs have a privacy guarantee at a site, and which have none."""
     if account.may_bypass_gateway:
         return (
             "This job runs foreign code that may send data past your gateway, so nothing limits what it reveals about "
@@ -93,7 +93,7 @@ def _rated(loss: Loss, *details: str) -> str:
 
 
 def _against_the_hub(account: Account, loss: Loss) -> str:
-    """Return by how much a dishonest hub can raise a training patient's ε."""
+    """Return a phrase on how large a training patient's ε can get if the hub repeats rounds or colludes with sites."""
     if shared := shared_noise.settings_of(account.plan):
         alone = shared_noise.epsilon_alone(account.plan)
         return f"this holds if {collusion(shared.colluding_sites)}; if all do, ε = {alone:.3g}"

@@ -1,4 +1,4 @@
-"""What a finished run has protected, by which mechanism, and with which ε."""
+"""Read from a finished run's result which privacy mechanisms it used, and with which ε."""
 
 from __future__ import annotations
 
@@ -54,13 +54,16 @@ def protections(result: Result, filters: Filters) -> Iterator[Finding]:
 
 
 def costly_mechanisms(result: Result, filters: Filters) -> list[str]:
-    """Return the protections of a run that can have made its model worse."""
+    """Return descriptions of the run's privacy mechanisms that can lower the model's quality, such as noise."""
     noise = ["the noise of training.differentialPrivacy"] if result.network and result.network.patient_privacy else []
     return [*noise, *_described(name for names in filters.values() for name in names)]
 
 
 def patient_loss(site: SiteResult, network: Network) -> Loss | None:
-    """Return the privacy loss of a site's training patient; None without noise, or if foreign code only claims it."""
+    """Return the (ε, δ) that the run cost one training patient of a site.
+
+    Return None if training added no noise, or if the job ran the researcher's own code, whose noise cannot be verified.
+    """
     if network.runs_foreign_code:
         return None
     if site.patient_loss:
@@ -77,7 +80,10 @@ def update_loss(site: SiteResult) -> Loss | None:
 
 
 def score_loss(result: Result) -> Loss | None:
-    """Return the privacy loss of a held-out patient; None without noise, or if foreign code only claims it."""
+    """Return the (ε, δ) that the released scores cost one validation or test patient.
+
+    Return None if the scores had no noise, or if the job ran the researcher's own code, whose noise cannot be verified.
+    """
     network = result.network or Network()
     is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
     return _loss(network.score_loss) if network.score_loss and not is_foreign else None

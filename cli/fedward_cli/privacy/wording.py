@@ -34,7 +34,10 @@ def flaw_of(loss: Loss) -> str | None:
 
 
 def collusion(sites: int) -> str:
-    """Return the condition under which the ε of shared noise holds."""
+    """Return a phrase such as "at most 2 other sites collude with the hub".
+
+    If the sites each add only a share of the privacy noise, their ε holds under this condition.
+    """
     others = "one other site colludes" if sites == 1 else f"{sites} other sites collude"
     return f"at most {others} with the hub"
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 WITHIN_SITES = "auc_within_sites"
 
 _WHOLE = 1e-3
-"""How far from a whole number of cases the rounded points of a ROC curve can be."""
+"""The tolerance within which a count that is recovered from a rounded ROC point is taken as a whole number."""
 
 
 def with_derived(scores: Sequence[Score], classification: Classification | None) -> tuple[Score, ...]:
@@ -90,10 +90,11 @@ def _weighted_mean(aucs: Sequence[tuple[Score, int]]) -> Score:
 
 
 def of_earlier_release(result: Result) -> tuple[Score, ...]:
-    """Return the scores of a version 0.2 or 0.3 run that fit the delivered decision rule, plus the derived scores.
+    """Return the scores of a run whose `result.json` lacks derived scores, corrected and with those scores added.
 
-    Those versions counted accuracy, and the classes of a larger target beside other targets, by another rule than the
-    delivered one. They estimated sensitivity and specificity from the cells, which they did not store.
+    Such results, of versions 0.2 and 0.3, may have counted accuracy, sensitivity and specificity by another decision
+    rule than the delivered model uses. Those scores are dropped. A sensitivity or specificity that was estimated from
+    merged histogram bins is marked as having an unknown error.
     """
     classification = result.decision_rule
     if classification is None:
@@ -115,9 +116,9 @@ def of_earlier_release(result: Result) -> tuple[Score, ...]:
 
 
 def _merged_classes(result: Result) -> set[tuple[str, str]]:
-    """Return (split, label) for each class whose score histograms may have had merged cells.
+    """Return (split, label) for each class whose histograms of predicted probabilities may have had merged bins.
 
-    Without merged cells, every point of a ROC curve corresponds to a whole number of cases.
+    Without merged bins, every point of a ROC curve corresponds to a whole number of cases.
     """
     curves = {(curve.split, curve.label): curve.points for curve in result.roc}
     merged: set[tuple[str, str]] = set()

@@ -12,7 +12,7 @@ from fedward_protocol.scores.known_metrics import split_name as split_name
 from fedward_protocol.scores.overall import mean_of_sites, mean_over_cases
 
 OF_SITES = name_of_mean(AUC).removeprefix(AUC)
-"""The suffix of the name of a mean of AUCs."""
+"""The suffix of a metric's name that marks a mean of the sites' AUCs, as opposed to the AUC of all cases."""
 
 BRATS_LABELS = tuple(brats.LABELS)
 
@@ -34,12 +34,15 @@ Metrics = dict[str, Mean]
 
 
 def shown_metric(chosen: str, found: Iterable[str]) -> str:
-    """Return the job's metric, or else the most relevant that its program reports."""
+    """Return the metric to display: `chosen`, or if that is empty the most relevant of the reported metrics `found`."""
     return chosen or next(iter(by_relevance(found)), "")
 
 
 def shown_overall(chosen: str, overall: Mapping[str, float]) -> tuple[str, str]:
-    """Return the metric to show of a job's status, and its name for people. They differ for a mean of AUCs."""
+    """Return the key of the metric to display from a job's overall metrics, and its display name.
+
+    The two differ only for a mean of the sites' AUCs, whose display name ends in `_mean_of_sites`.
+    """
     metric = shown_metric(chosen, overall)
     return metric, name_of_mean(metric) if name_of_mean(metric) in overall else metric
 

@@ -34,7 +34,7 @@ from fedward_protocol.scores.summaries import Summaries
 
 @dataclass(frozen=True, slots=True)
 class SiteEvaluation:
-    """The metrics and summaries that a site released for one split.
+    """The metrics that a site sent for one split, with the sums and histograms for intervals and a pooled AUC.
 
     `states_cases` is whether the site reported its number of cases. If it did not, a count of 1 may be a placeholder.
     """
@@ -72,7 +72,7 @@ class Pool:
         self._reported = {name for site in sites.values() for name in site.metrics}
 
     def scores(self) -> list[Score]:
-        """Return the scores of all sites together, then those of each."""
+        """Return the scores of all sites together and of each single site, including derived and calibration scores."""
         found = self._scores("", list(self._sites.values()))
         for name, site in self._sites.items():
             found += self._scores(name, [site])
@@ -232,7 +232,11 @@ class Pool:
             yield self._score(site, AUC, self._label(name), statistic="pooled", **fields)
 
     def _decisions(self, site: str, name: str, histograms: Sequence[Histogram]) -> Iterator[Score]:
-        """Yield sensitivity and specificity by the delivered rule; none if a site has counted by another."""
+        """Yield a class's sensitivity and specificity under the delivered model's decision rule.
+
+        Nothing is yielded if a site has counted its predictions by a different rule, so that the counts cannot be
+        pooled.
+        """
         released = [each for each in histograms if each != Histogram()]
         if name in self._beside_other_targets and not all(each.is_most_probable for each in released):
             return

@@ -18,7 +18,7 @@ class DataWarning(Record):
     message: str
     remedy: str = ""
     statement: str = ""
-    """The message without its number of cases, which is in `skipped` or `affected`. Older releases lack all three."""
+    """The message without its number of cases, which is in `skipped` or `affected`; empty in older files."""
     skipped: Count = 0
     affected: Count = 0
 

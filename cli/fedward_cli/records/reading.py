@@ -20,7 +20,10 @@ def read_result(out: Path) -> Result:
 
 
 def scores_of(result: Result) -> tuple[Score, ...]:
-    """Return a run's scores. While it runs, and from earlier releases, they are validation means without intervals."""
+    """Return the scores of a run's delivered model.
+
+    If the result stores none, as during a run, they are computed from the sites' validation means, without intervals.
+    """
     from fedward_cli.records.pooling import Pool, SiteEvaluation  # slow: imports numpy
 
     if result.scores:

@@ -29,7 +29,7 @@ from fedward_protocol.tasks import TASKS, BuiltInTask
 
 
 class Problem(Record):
-    """A refusal or a failure; `reason` is a code of fedward_protocol.reasons. Releases before 0.6 have no `remedy`."""
+    """A refusal, failure or warning in a run. `reason` is its code, as in `fedward_protocol.reasons`."""
 
     reason: str
     detail: str = ""
@@ -42,7 +42,7 @@ class Problem(Record):
 
     @classmethod
     def of(cls, reason: str, text: str, *, site: str | None = None, round: int | None = None) -> Problem:  # noqa: A002
-        """Return a problem with this text as its detail, and with the parts of an `Advice`."""
+        """Return a problem whose detail is `text`. An `Advice` also supplies the statement and the remedy."""
         advice = Advice.of(text)
         return cls(
             reason=reason,
@@ -55,14 +55,14 @@ class Problem(Record):
 
 
 class LabelVerdict(Problem):
-    """The verdict on a site's labels, which need not be a fault."""
+    """The outcome of comparing a site's labels with the model's predictions, also if no fault was found."""
 
     is_compared: bool = False
-    """Whether labels without a fault were also compared with those of other sites."""
+    """Whether the site's labels showed no fault, and were also compared with those of other sites."""
 
 
 class PrivacyLoss(Record):
-    """An (ε, δ) of this job alone; an ε of None is not known."""
+    """The differential-privacy (ε, δ) that this job alone has spent. `epsilon` is None if it is unknown."""
 
     epsilon: Amount | None = None
     delta: Amount = 0.0
@@ -71,7 +71,7 @@ class PrivacyLoss(Record):
 
 
 class SiteResult(Record):
-    """One site's part in a run; the metrics are those of the delivered model on its validation cases."""
+    """One site's counts, traffic and privacy loss in a run, and its validation metrics of the delivered model."""
 
     name: str
     state: str = ""
@@ -83,7 +83,7 @@ class SiteResult(Record):
     set_aside_cases: Count = 0
     label_check: LabelVerdict | None = None
     traits: tuple[str, ...] = ()
-    """The `Trait` codes of the site's data set. Sites before version 0.6 report none."""
+    """Codes for properties of the site's data set that affect its scores, such as `PatientsUndeclared`; see `Trait`."""
     validation_fold: Count | None = None
     """The cross-validation fold that the site's data set selects. Only a local run records it."""
     rounds: Number = 0
@@ -96,9 +96,9 @@ class SiteResult(Record):
     delta: Amount = 0.0
     meaningful: bool = False
     patient_loss: PrivacyLoss | None = None
-    """The privacy loss of a training patient through the planned updates."""
+    """The (ε, δ) that the updates of all planned rounds cost one training patient."""
     update_loss: PrivacyLoss | None = None
-    """The privacy loss of the whole data set through the updates that the hub received with the gateway's noise."""
+    """The (ε, δ) that the sent updates cost the site's data set as a whole, given the noise that its gateway added."""
 
 
 class ModelRecord(Record):
@@ -117,7 +117,7 @@ class ModelRecord(Record):
 
 
 class Network(Record):
-    """What was trained, from the plan."""
+    """The network, training and privacy settings of a run, as `result.json` records them from the plan."""
 
     name: str = ""
     local_epochs: Count = 0
@@ -129,9 +129,12 @@ class Network(Record):
     patient_privacy: str = ""
     """The built-in task's settings for patient-level differential privacy as text; empty if it has none."""
     score_loss: PrivacyLoss | None = None
-    """The privacy loss of a held-out patient; None if the scores have no noise. Foreign code can only claim it."""
+    """The (ε, δ) that the released scores cost one validation or test patient; None if the scores have no noise.
+
+    It is not verified if the job runs the researcher's own code.
+    """
     runs_foreign_code: bool = False
-    """Whether the job has a script, a bundle or an image of its own. Results of version 0.4 do not record it."""
+    """Whether the job runs the researcher's own script, bundle or container image. Version 0.4 did not record this."""
     quorum: Count = 0
     """The fewest sites in a round's sum; 0 if it is not known."""
     colluding_sites: Count = 0
@@ -142,7 +145,7 @@ class Network(Record):
     may_lack_channels: bool = False
     has_local_tensors: bool = False
     is_validated_once: bool = False
-    """Whether the model of the last round is the only trained one that was validated."""
+    """Whether the sites validated a trained model only after the last round, and not after each round."""
 
 
 class TaskRecord(Record):
@@ -177,7 +180,7 @@ class TaskRecord(Record):
 
 
 class Segmentation(TaskRecord):
-    """What the built-in task segments."""
+    """The section of `result.json` that describes a built-in segmentation model."""
 
     regions: tuple[str, ...]
     is_brats: bool = False
@@ -199,7 +202,11 @@ class Segmentation(TaskRecord):
 
 
 class ClassifiedTarget(Record):
-    """What a classifier predicts. Of two classes the second is positive, from the probability `threshold` upwards."""
+    """One variable that a classifier predicts, such as the diagnosis, with its classes.
+
+    If there are two classes, the second is the positive one. It is predicted if its probability is at least
+    `threshold`.
+    """
 
     name: str
     classes: tuple[str, ...]
@@ -209,7 +216,7 @@ class ClassifiedTarget(Record):
 
 
 class Classification(TaskRecord):
-    """What the built-in task classifies."""
+    """The section of `result.json` that describes a built-in classifier: its targets, classes and thresholds."""
 
     targets: tuple[ClassifiedTarget, ...]
     dimensions: Literal[2, 3] = 2
@@ -282,11 +289,11 @@ class Result(Record):
     failure: Problem | None = None
     problems: tuple[Problem, ...] = ()
     findings: tuple[Finding, ...] = ()
-    """What to know about the run once it has ended, the gravest first; see `findings_of`."""
+    """The errors, warnings and notes of a run that has ended, the gravest first; see `findings_of`."""
     scores: tuple[Score, ...] = ()
     """The scores of the delivered model, once the run has ended; see `scores_of`."""
     has_derived_scores: bool = False
-    """Whether `scores` follow one decision rule and include the figures that follow from them, as since version 0.4."""
+    """Whether `scores` already use the delivered model's decision rule, and include derived scores such as PPV."""
     heterogeneity: tuple[Heterogeneity, ...] = ()
     roc: tuple[RocCurve, ...] = ()
     calibration: tuple[CalibrationCurve, ...] = ()
@@ -321,7 +328,7 @@ class Result(Record):
 
     @property
     def regions(self) -> tuple[str, ...]:
-        """What the built-in task segments."""
+        """The names of the structures that a built-in segmentation model predicts; empty for any other model."""
         return self.task_record.scored_regions if self.task_record else ()
 
     @property
@@ -333,7 +340,7 @@ class Result(Record):
 
     @property
     def counted(self) -> str:
-        """What a score's `patients` counts: "patient", or "case" if a site has not declared its patients."""
+        """The unit of the scores' sample sizes: "patient", or "case" if a site has not declared its cases' patients."""
         return "case" if self.sites_with(Trait.PATIENTS_UNDECLARED) else "patient"
 
     def sites_with(self, trait: Trait) -> tuple[str, ...]:

@@ -23,7 +23,10 @@ from fedward_protocol.plan import Name
 
 
 class Release(Record):
-    """What a gateway did to an update; epsilon and delta are those of this update, `spent_epsilon` of the data set."""
+    """The privacy filters that a site's gateway applied to one update, and their privacy loss.
+
+    `epsilon` and `delta` are those of this update. `spent_epsilon` is the total of the site's data set.
+    """
 
     filters: tuple[str, ...] = ()
     epsilon: Amount = 0.0
@@ -35,10 +38,10 @@ class Release(Record):
 
 
 class UpdateMeasure(Record):
-    """An update compared with the others of its round."""
+    """The size and direction of one site's update, compared with the other updates of the same round."""
 
     norm: Amount
-    """The L2 norm of the shared weights."""
+    """The L2 norm of the update, over the weights that the sites share."""
     expected_norm: Amount | None = None
     """The median of the comparable sites' norms, adjusted for steps and cases."""
     cosine: Value | None = None
@@ -62,7 +65,7 @@ class Seconds(Record):
 
 
 class RoundRecord(Record):
-    """A line of `metrics.jsonl`: one site's part in a round, or its evaluation of the last model."""
+    """A line of `metrics.jsonl`: one site's training and metrics in a round, or its evaluation of the last model."""
 
     attempt: AttemptNumber = 1
     round: Number
@@ -74,7 +77,10 @@ class RoundRecord(Record):
     """The metrics of the model of `evaluated_round` on the site's validation cases."""
     evaluated_round: Number = 0
     pooled_auc: Amount | None = None
-    """The evaluated model's AUC over the sites that had reported so far. Its last record covers all of them."""
+    """The evaluated model's AUC over the cases of all sites that had reported when this record was written.
+
+    The last record of a model covers all sites that evaluated it.
+    """
     train_loss: Value | None = None
     steps: Count = 0
     nbytes_up: Count = 0
@@ -83,11 +89,14 @@ class RoundRecord(Record):
     release: Release | None = None
     received_at: UnixTime | None = None
     update: UpdateMeasure | None = None
-    """None with secure aggregation, and before version 0.6."""
+    """How the update compares with the others of its round; None with secure aggregation, or if it was not recorded."""
 
     @property
     def has_update(self) -> bool:
-        """Whether the site trained. Secure aggregation hides `samples`."""
+        """Whether the site sent an update in this round.
+
+        The uploaded bytes count too, because secure aggregation hides `samples`.
+        """
         return bool(self.samples or self.nbytes_up)
 
 

@@ -22,7 +22,7 @@ class Score(Record):
     """One figure with its 95 % interval. What is unknown is None."""
 
     counted: ClassVar[str] = "patient"
-    """What `patients` counts."""
+    """The unit that the field `patients` counts: "patient" or "case"."""
 
     split: Split
     site: str = ""
@@ -40,21 +40,27 @@ class Score(Record):
     binning_error: Amount | None = None
     """An estimate of how far a pooled AUC, or a coefficient of calibration, may be from that of the exact scores."""
     has_noise: bool = False
-    """The sites added noise, also to `patients`. The interval includes it."""
+    """Whether the sites added privacy noise to the score and to `patients`. The interval accounts for that noise."""
     error_bound: Amount | None = None
-    """The largest possible error of a proportion that was estimated because sites did not count at its threshold."""
+    """The largest possible error of a proportion, such as a sensitivity, that had to be estimated from histograms.
+
+    This is the case if the sites did not count their predictions at the final decision threshold.
+    """
     mean_without: tuple[str, ...] = ()
-    """The sites that a mean of all sites lacks, because they evaluated the split and did not release this score."""
+    """The sites that are missing from this mean: they evaluated the split, but did not send this score."""
 
 
 class ScoreOfCases(Score):
-    """A score in which each case has stood for a patient, because the patients were not declared."""
+    """A score whose sample size counts cases, because a data set does not declare the patient of each case."""
 
     counted: ClassVar[str] = "case"
 
 
 class SubgroupScore(Score):
-    """A score of the test patients who have one value in a column, at all sites that have released it."""
+    """A score of one subgroup of the test patients, pooled over the `sites` that sent it.
+
+    The subgroup is the patients who have the value `subgroup` in the table column `column`, such as "F" in "sex".
+    """
 
     column: str
     subgroup: str
@@ -69,7 +75,7 @@ class RocCurve(Record):
     points: tuple[tuple[Amount, Amount, Amount], ...]
     """Threshold, sensitivity and specificity."""
     error_bound: Amount | None = None
-    """The largest error of a point that merged histogram cells can cause; None if that is unknown."""
+    """The largest error that a point can have because sites merged histogram bins; None if that is unknown."""
 
 
 class CalibrationCurve(Record):
@@ -80,7 +86,11 @@ class CalibrationCurve(Record):
     points: tuple[tuple[Amount, Amount, Count], ...]
     """Mean probability, share of positive cases, and number of cases."""
     details: tuple[tuple[Amount, Amount, Amount, Amount], ...] = ()
-    """For each point: the two limits of the positive share's interval, the next group's start, and the error bound."""
+    """Four further numbers for each of `points`.
+
+    They are the lower and upper limits of the interval of the share of positive cases, the probability at which the
+    next group begins, and the largest possible error of that share.
+    """
 
 
 class Heterogeneity(Record):

@@ -1,4 +1,4 @@
-"""Pool what the sites have released of the subgroups of their test patients."""
+"""Pool the sites' test scores for subgroups of patients, such as those of one sex or one scanner."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ _TELLING_HOSPITAL = 0.6
 
 
 def differences(split: SplitScores, result: Result) -> Iterator[str]:
-    """Yield the range of the sites' main score, and how much of it chance explains."""
+    """Yield sentences on the range of the main score across sites, and on how much of that variation is chance."""
     metric, label = split.main
     if not label and (lacking := split.labels_lacking()):
         # Means over different labels differ even where the model is equally good.

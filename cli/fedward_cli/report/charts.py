@@ -45,14 +45,17 @@ class Plot:
 
     @property
     def legend(self) -> list[Line]:
-        """The coloured lines, or else the best and the worst one."""
+        """The lines to name in the legend: the coloured ones, or if all are faint those that end highest and lowest."""
         coloured = [line for line in self.lines if line.colour >= 0]
         ranked = sorted(self.lines, key=lambda line: line.last)
         return coloured or [ranked[-1], ranked[0]]
 
 
 def plot(title: str, records: tuple[RoundRecord, ...], metric: str, result: Result) -> Plot | None:
-    """Draw a metric's curves between 0 and 1, or its range if that is wider; None if it was never measured."""
+    """Lay out a metric's learning curves, one for each site and one overall; None if the metric was never measured.
+
+    The vertical axis runs from 0 to 1, and is extended if values lie outside that range.
+    """
     curves = data.curves(records, metric)
     if not curves:
         return None

@@ -46,7 +46,7 @@ def _cell(count: Count, side: Score | None) -> str:
 
 
 def calibration_table(board: list[SplitScores]) -> Table:
-    """Return intercept and slope of each split and class that has either."""
+    """Return a table of the calibration intercept and slope of each split and class that has either."""
     rows = []
     for split in board:
         for label in split.labels or [""]:
@@ -63,7 +63,7 @@ def _coefficient(score: Score | None) -> str:
 
 
 def calibration_notes(split: SplitScores, result: Result) -> Iterator[str]:
-    """Yield how exact the calibration curves of a split are."""
+    """Yield a caption if a split's calibration curves are smoothed or lack intervals."""
     curves = [curve for curve in result.calibration if curve.split == split.split]
     if not all(curve.details for curve in curves):
         yield "An earlier release stored no intervals. Where sites set minCases, the curve is smoothed."
@@ -72,7 +72,7 @@ def calibration_notes(split: SplitScores, result: Result) -> Iterator[str]:
 
 
 def roc_notes(split: SplitScores, result: Result) -> Iterator[str]:
-    """Yield how exact the ROC curves of a split are."""
+    """Yield a caption if a split's ROC curves are smoothed or drawn from noisy counts."""
     bounds = [curve.error_bound for curve in result.roc if curve.split == split.split]
     if any(score.has_noise for score in split.overall):
         yield "Drawn through noisy counts at fixed thresholds."

@@ -50,7 +50,10 @@ class Comparison:
         self._settings = [read_settings(path) for path in paths]
 
     def scores(self) -> Table:
-        """Return a row for each split and metric. Figures that were formed differently never share a row."""
+        """Return a table of the overall scores, with a column for each run and a row for each split and metric.
+
+        Scores that were computed differently, such as a pooled AUC and a mean of AUCs, get separate rows.
+        """
         rows: dict[tuple[str, str], list[str]] = {}
         for split in SPLITS:
             for run, scores in self._having(split).items():
@@ -75,7 +78,7 @@ class Comparison:
         return Table(["setting", *self.names], rows)
 
     def notes(self) -> Iterator[str]:
-        """Yield what limits the comparison."""
+        """Yield the caveats for comparing the runs, such as different test patients, and each run's own findings."""
         for split in SPLITS:
             cases = {_cases(scores) for scores in self._having(split).values()}
             if len(cases) > 1:
@@ -106,7 +109,10 @@ class Comparison:
         return {run: board[split] for run, board in enumerate(self._boards) if split in board}
 
     def _details(self, split: Split) -> dict[str, object]:
-        """Return the first run's main metric by run, by site and by label."""
+        """Return the tables and the forest plot that compare the runs on one split, overall, by site and by label.
+
+        They all show the first run's main metric.
+        """
         runs = {self.names[run]: scores for run, scores in self._having(split).items()}
         metric = next(iter(runs.values())).main[0]
         overall = {name: score for name, scores in runs.items() if (score := scores.get("", metric))}

@@ -12,7 +12,7 @@ from fedward_protocol.reasons import Reason, describe
 
 STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")
 _GROUPS = {"dice": "Dice, 0 to 1, higher is better", "hd95": "HD95 in mm, lower is better"}
-"""The group headings of `columns`, which is kept as released API although the report no longer uses it."""
+"""The heading above each group of metrics that `columns` returns, by the prefix of the metrics' names."""
 _HEADINGS = {"": "mean", "wt": "WT", "tc": "TC", "et": "ET", "et_present": "ET*"}
 """The headings of the regions of BraTS, in the order of the columns."""
 _MAX_OTHER_METRICS = 6
@@ -21,7 +21,7 @@ _MAX_TROUBLES = 12
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A metric in the table of results; each hospital counts the same in its mean."""
+    """One metric as a column of a results table, with its unweighted mean over the sites and its worst site."""
 
     name: str
     group: str
@@ -33,7 +33,10 @@ class Column:
 
 
 def columns(result: Result) -> list[Column]:
-    """Return the metrics of the delivered model: Dice, HD95, then others by name. Kept as released API."""
+    """Return a table column for each validation metric of the delivered model: Dice, HD95, then others by name.
+
+    The report does not use this function, but it is part of the released API.
+    """
     regions = () if result.is_brats else result.regions
     in_table_of_labels = {f"{kind}_{region}" for kind in _GROUPS for region in regions}
     found: dict[str, dict[str, float]] = {}
@@ -166,7 +169,7 @@ class Trouble:
 
 
 def troubles(result: Result, *, with_skipped: bool = True) -> list[Trouble]:
-    """Group the problems of a run by reason and detail, the most frequent first. Kept as released API."""
+    """Group the problems of a run by reason and detail, the most frequent first. This is part of the released API."""
     groups: dict[tuple[str, str], list[str]] = {}
     for problem in result.problems:
         groups.setdefault((problem.reason, problem.detail), []).extend([problem.site or ""] * problem.count)

@@ -24,7 +24,7 @@ def guarantee(site: SiteResult, result: Result) -> str:
 
 
 def notes(result: Result) -> Iterator[str]:
-    """Yield what the sites' guarantees rest on, and what they leave out."""
+    """Yield sentences on the assumptions behind a run's privacy guarantees, and on what these do not cover."""
     network = result.network or Network()
     if network.is_secure:
         sites = sum(not site.is_external for site in result.sites)

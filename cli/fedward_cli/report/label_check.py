@@ -13,9 +13,11 @@ from fedward_protocol.plan import Plan
 
 
 def write_page(source: Path, plan: Plan, site: str, folder: Path, *, is_synthetic: bool = False) -> Path | None:
-    """Write a site's page into a folder, and return its path; None if `source` has no findings of this plan.
+    """Write the HTML page of a site's doubtful labels into `folder`, and return its path.
 
-    The trainer is not trusted, so it writes only data. A page of its own could run scripts in the hospital's browser.
+    `source` holds the results of the trainer's label check. If it has none for this plan, any earlier page is deleted
+    and None is returned. The page is rendered here because the trainer is not trusted: a page that it wrote could run
+    scripts in the hospital's browser.
     """
     findings = read_findings(source, plan)
     page = folder / LABELS_PAGE

@@ -35,7 +35,7 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
 
 
 def _last_means(records: Sequence[RoundRecord], names: Sequence[str]) -> dict[str, float]:
-    """Return the last model's means over the validation cases of all sites."""
+    """Return the mean of each named metric over all sites' validation cases, for the last model that was evaluated."""
     last = max((each.attempt, each.evaluated_round) for each in records)
     sites = {each.site: each.metrics for each in records if (each.attempt, each.evaluated_round) == last}
     pooled = {}

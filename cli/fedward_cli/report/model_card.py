@@ -39,7 +39,7 @@ _BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "d
 
 
 def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], board: list[SplitScores]) -> None:
-    """Write the card. It contains neither pictures nor paths."""
+    """Write `model-card.md` into the run's folder `out`. It contains neither pictures nor paths."""
     settings = read_settings(out)
     wanted = _METHOD + _BUILT_IN_METHOD if result.is_built_in else _METHOD
     filters = data.filters(records)

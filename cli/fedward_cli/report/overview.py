@@ -1,4 +1,4 @@
-"""The texts of the report's first screen: how good the model is, where, and what joining has gained."""
+"""The texts at the top of the report: the main score, each site's score, and the gain over training alone."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ STEPS_ALONE = "Alone, each site took as many steps as it did here; more could na
 
 
 def scale(score: Score, result: Result) -> str:
-    """Return which values of a score are good; empty if that is unknown."""
+    """Return a sentence that helps to read a score, such as "Higher is better."; empty if its direction is unknown."""
     direction = result.direction_of(score.metric)
     known = known_metric(score.metric)
     if direction and known and known.limits and result.is_built_in:  # a program may report per cent
@@ -48,7 +48,7 @@ def comparison_note(split: SplitScores, result: Result) -> str:
 
 
 def gain(split: SplitScores) -> str:
-    """Return a sentence that compares the model with those trained alone; empty if none was."""
+    """Return a sentence that compares the federated model with the models that the sites trained alone, if any did."""
     gains = split.gains()
     overall = gains[0] if len(gains) == 1 else next((each for each in gains if not each.site), None)
     if overall is None:

@@ -1,4 +1,4 @@
-"""What report and model card say about the notes of `fedward predict`: their limits, and how well they work."""
+"""Describe, for report and model card, when `fedward predict` flags a prediction, and how reliable the flags are."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ class SplitScores:
 
     Attributes:
         metrics: The metrics' names as sites report them, the most relevant first.
-        main: Metric and label that select the model, or else the most relevant metric.
+        main: The (metric, label) that the report leads with, or the most relevant metric if this split lacks that one.
         matrices: A classifier's confusion matrices, by site and label.
     """
 
@@ -68,12 +68,15 @@ class SplitScores:
 
     @property
     def headline(self) -> Score | None:
-        """The one score to quote; None if the job names no metric and none is a known measure of quality."""
+        """The main score over all sites; None if the job names no metric and reports no known measure of quality."""
         return self.get("", *self.main) if self._is_chosen or is_quality(self.main[0]) else None
 
     @property
     def selection(self) -> str:
-        """A sentence with the score that selected the model, if the validation's table has another figure."""
+        """A sentence that explains why the score that selected the model differs from the one in the validation table.
+
+        The first counts each case once, and the second each patient or site. The text is empty if both are equal.
+        """
         shown = self.get("", *self.main) if self._is_chosen and self.split == "validation" else None
         if shown is None or self._result.score is None or self._result.main_metric != self._result.metric:
             return ""
@@ -87,7 +90,7 @@ class SplitScores:
         )
 
     def worst(self, metric: str, label: str = "") -> Score | None:
-        """Return the score of the worst-served site, if there are several and the metric has a known direction."""
+        """Return the worst of the sites' scores; None with fewer than two, or if the metric's direction is unknown."""
         scores = [score for site in self.sites if (score := self.get(site, metric, label))]
         direction = self._result.direction_of(metric)
         return min(scores, key=lambda score: direction * score.value) if direction and len(scores) > 1 else None
@@ -104,7 +107,7 @@ class SplitScores:
         return Table(["metric", "value (95 % interval)" if has_intervals else "value", "basis"], rows)
 
     def by_site(self) -> Table:
-        """Return a row for each of `sites`, with the most relevant metrics."""
+        """Return a table with a row for each site, and a column for each of the most relevant metrics."""
         of_sites = [metric for metric in self.metrics if any(self.get(site, metric) for site in self.sites)]
         columns = list(dict.fromkeys([self.main, *((metric, "") for metric in of_sites)]))[:_MOST_COLUMNS]
         rows = []
@@ -169,11 +172,11 @@ class SplitScores:
         return {site: sorted(anywhere - own) for site, own in scored.items() if own and own != anywhere}
 
     def skips_slices(self, site: str) -> bool:
-        """Return whether a site has declared that only some of its slices are drawn."""
+        """Return whether a site has declared that only some slices of its volumes are annotated."""
         return site in self._result.sites_with(Trait.SLICES_UNDRAWN)
 
     def lacks_distances(self, site: str) -> bool:
-        """Return whether the built-in segmentation has scored cases of a site by their Dice alone."""
+        """Return whether some of a site's cases have a Dice but no HD95, in a built-in segmentation."""
         dice = self.get(site, "dice")
         if not self._result.regions or dice is None or dice.has_noise:
             return False
@@ -205,7 +208,10 @@ class SplitScores:
         return Table(["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"], rows)
 
     def alone(self, gain: Score) -> str:
-        """Return the score of the model that was trained alone, if it follows from the gain."""
+        """Return the formatted score of the model that was trained alone: the federated model's score minus `gain`.
+
+        If the two weight their cases differently and cannot be subtracted, the placeholder for unknown is returned.
+        """
         joined = self.get(gain.site, gain.metric, gain.label)
         if joined and _are_weighted_alike(joined, gain):
             return wording.number(joined.value - gain.value, joined)
@@ -241,12 +247,12 @@ def scoreboard(result: Result) -> list[SplitScores]:
 
 
 def cautions(board: list[SplitScores]) -> Iterator[str]:
-    """Yield `score_findings` as text. Version 0.2 released this."""
+    """Yield the caveats about a run's scores as text; `score_findings` yields them as records."""
     return map(str, score_findings(board))
 
 
 def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
-    """Yield what a reader must know to quote the figures."""
+    """Yield the caveats that someone who quotes the scores must know, such as that an AUC is approximate."""
     scored = [(split, site) for split in board for site in split.sites]
     if sparse := sorted(
         {site for split, site in scored if split.lacks_distances(site) and not split.skips_slices(site)}
@@ -316,7 +322,7 @@ def _incomplete_means(scores: list[Score]) -> Iterator[str]:
 
 
 def _checked_labels(result: Result) -> Iterator[str]:
-    """Yield how far the labels were checked at the sites that have no warning."""
+    """Yield sentences on the outcome of the label check at the sites where it raised no warning."""
     sites: dict[str, list[str]] = {}
     for site in result.sites:
         if (verdict := site.label_check) and verdict.reason not in WARNINGS:
@@ -335,7 +341,7 @@ def unit_notes(board: list[SplitScores], result: Result) -> Iterator[str]:
 
 
 def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
-    """Yield what the scores of this run do not show."""
+    """Yield sentences on the limitations of a run's scores, such as a missing external test or few patients."""
     splits = {each.split for each in board}
     overall = [score for split in board for score in split.overall]
     yield from _checked_labels(result)

@@ -1,4 +1,4 @@
-"""What a paper needs besides scores: the study's statement, the flow of patients, and what its authors must add."""
+"""The report's section for a paper: the researcher's description of the study, case counts, and what is missing."""
 
 from __future__ import annotations
 

@@ -147,7 +147,7 @@ def _clearly_better(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> li
 
 
 def _is_below(lower: SubgroupScore, upper: SubgroupScore) -> bool:
-    """Return whether two intervals lie apart, also with their error bounds."""
+    """Return whether the interval of `lower` lies wholly below that of `upper`, after adding their error bounds."""
     return (upper.low or 0) - (upper.error_bound or 0) > (lower.high or 0) + (lower.error_bound or 0)
 
 

@@ -42,7 +42,10 @@ def model_findings(board: list[SplitScores], result: Result, filters: Filters) -
 
 
 def _known_cause(result: Result, filters: Filters) -> str:
-    """Return what to rule out before any tuning; empty if the run has neither wrong labels nor a costly protection."""
+    """Return advice to correct wrong labels, or to suspect privacy mechanisms, as the cause of a poor model.
+
+    The text is empty if the run has neither.
+    """
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check and not site.is_external}
     if faulty := [site for site, verdict in verdicts.items() if verdict.reason in tuple(Cause)]:
         return f"First correct the labels of {show_names(faulty)}."
@@ -98,4 +101,7 @@ _CHECKS = (
         "otherwise add rounds, or train with --effort full.",
     ),
 )
-"""Each code with its check and its advice on tuning, which only validation scores may prompt."""
+"""For each weakness of a model: the finding's code, the function that detects it, and advice on tuning.
+
+The advice is given only if the validation scores show the weakness, so that nobody tunes on test patients.
+"""

@@ -87,7 +87,7 @@ def _without(score: Score) -> str:
 
 
 def bound(error: float) -> str:
-    """Round an error bound upwards."""
+    """Format an error bound with three decimals, rounded up."""
     return f"{math.ceil(round(1000 * error, 6)) / 1000:.3f}"
 
 
@@ -120,7 +120,7 @@ def size(score: Score, counted: str = "") -> str:
 
 
 def basis(score: Score) -> str:
-    """Return how a score of all sites was formed, and how exact it is."""
+    """Return a phrase on how a score was combined over the sites, with its largest possible error if it has one."""
     if score.error_bound == UNBOUNDED:
         return f"{_formation(score)}; off by an unknown amount"
     error = f"; off by at most {bound(score.error_bound)}" if score.error_bound else ""
@@ -147,7 +147,7 @@ def _formation(score: Score) -> str:
 
 
 def meaning(split: Split, result: Result) -> str:
-    """Return what a split's cases are."""
+    """Return a phrase that explains to the reader which cases a split contains, and how they were used."""
     if split == "test":
         return f"{result.counted}s of the training sites, used neither to train nor to select the model"
     if split == "external" and result.network and result.network.has_initial_weights:

@@ -50,7 +50,7 @@ def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdic
 
 
 def _refuse_next_chain(log: Path, out: Path, head: str) -> None:
-    """Raise an InputError if the log says that the one in `out` was archived."""
+    """Raise an InputError if the audit log `log` was begun by archiving the log that was last exported to `out`."""
     genesis, earlier = read_genesis(log), read_genesis(out)
     if genesis and earlier and genesis.follows and genesis.follows["chain"] == earlier.chain:
         raise InputError(

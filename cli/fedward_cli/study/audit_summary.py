@@ -38,9 +38,9 @@ _CHANGES = {
 
 @dataclass(slots=True)
 class Period:
-    """The totals that left the hospital in one month for one job, or for one data set outside any job.
+    """The totals of the updates, scores and statistics that a hospital sent in one month for one job.
 
-    A repeated transfer counts once.
+    What was sent outside any job is totalled for each data set instead. A repeated transfer counts once.
     """
 
     month: str
@@ -57,7 +57,7 @@ class Period:
     spent_delta_of_patients: float | None = None
     scores_without_noise: int = 0
     has_unbounded_updates: bool = False
-    """Whether an update without a patient's ε has left the data set, whose patients then have no guarantee."""
+    """Whether an update without patient-level differential privacy was sent, which voids the ε of the patients."""
 
     @property
     def privacy_loss(self) -> str:
@@ -72,7 +72,7 @@ class Period:
 
 @dataclass(slots=True)
 class Job:
-    """The history of one job: times, and what happened."""
+    """What the audit log records about one job: its events, its approver and its privacy protection."""
 
     name: str
     dataset: str
@@ -90,7 +90,7 @@ class Summary:
     def __init__(self, records: Iterable[Facts]) -> None:
         self.site = ""
         self.history: list[tuple[str, str]] = []
-        """The times and sentences of what concerns no single job."""
+        """The (time, description) of each event that concerns the whole site, such as a change of its policy."""
         self.follows_archive = False
         self._policy: Facts | None = None
         self._jobs: dict[str, Job] = {}
@@ -98,7 +98,7 @@ class Summary:
         self._updates: set[tuple[str, int, str]] = set()
         self._unbounded: set[str] = set()
         self._deltas: dict[str, dict[str, float]] = {}
-        """A patient's δ, by data set and job."""
+        """The patient-level δ that has been spent, by data set and job."""
         for record in records:
             self._add(record["time"][:16].replace("T", " "), record["event"], record["facts"])
 
@@ -174,7 +174,7 @@ class Summary:
 
 
 def write_summary(log: Path, verdict: Verdict, out: Path) -> Summary:
-    """Write the page and the tables of a log's intact records."""
+    """Summarise the intact records of an audit log as an HTML page and two CSV tables in the folder `out`."""
     summary = Summary(read_records(log))
     write_file(out / PAGE, render("audit.html", summary=summary, verdict=verdict, plain=plain, size=decimal))
     releases = [[each.name for each in fields(Period)], *map(astuple, summary.periods)]
@@ -188,7 +188,7 @@ def write_summary(log: Path, verdict: Verdict, out: Path) -> Summary:
 
 
 def describe_site_event(event: str, facts: Facts) -> str | None:
-    """Return the sentences for the beginning of a new chain or for a settlement; None for any other record."""
+    """Describe an audit record of `fedward audit archive` or `fedward audit settle`; None for any other record."""
     if event == "genesis" and (follows := facts.get("follows")):
         state = f"NOT intact after them: {follows['broken']}" if follows["broken"] else "intact"
         parts = [f"{facts['by']} archived the log and began a new chain: {facts['reason']}"]

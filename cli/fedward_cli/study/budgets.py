@@ -60,7 +60,7 @@ def unlimited_sums(subject: Subject, account: Account) -> Iterator[str]:
 
 
 def problems(subject: Subject, account: Account) -> Iterator[str]:
-    """Yield why a budget would stop the job, or is itself no guarantee."""
+    """Yield a warning if a privacy budget of the site may stop the job, or allows too large a δ to protect anyone."""
     privacy, spent = account.privacy, subject.spent
     for budget in (privacy.budget, privacy.patient_budget):
         if budget and budget.delta > MEANINGFUL_DELTA:

@@ -1,6 +1,7 @@
 """Compare a job with the most similar one that a hospital has approved.
 
-A change counts as a weakening unless a table here says that it is none, so a new setting is never overlooked.
+Every changed setting is reported as possibly weakening privacy, unless this module lists it as harmless. A newly added
+setting is therefore never overlooked.
 """
 
 from __future__ import annotations
@@ -90,7 +91,7 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True)
 class _Change:
-    """One setting, or a whole section that only one of the jobs has; None stands for not set."""
+    """A setting or section that differs between an approved job and the job under review; None means not set."""
 
     name: str
     before: Any

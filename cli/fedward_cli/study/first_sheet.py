@@ -1,4 +1,7 @@
-"""The first sheet of a review, for a reader who is no engineer. It derives from the same `Account` as the second."""
+"""The first sheet of a job's review, which explains the privacy risks to a reader who is not an engineer.
+
+It is computed from the same `Account` as the second, technical sheet.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +28,11 @@ _SHARED = {"counts": "its number of cases", "statistics": "statistics, such as t
 _RESULTS = "Patients' names, diagnoses, results and sample pictures"
 _NEARLY_CERTAIN = 0.999
 _EPSILON_OF_99_PERCENT = math.log(99)
-"""Above this ε, even odds can become more than 99 to 1, which no reader would call a guess."""
+"""The ε above which an attacker who starts from even odds about a patient can become more than 99 % certain."""
 
 
 def opening(account: Account) -> list[Row]:
-    """Return the three statements with which a review begins."""
+    """Return the (heading, text) rows that begin a review: the recipients, the worst case, and what can be undone."""
     return [
         ("Who receives what", " ".join(_recipients(account))),
         ("The worst that could follow", " ".join(_worst_case(account))),
@@ -38,7 +41,7 @@ def opening(account: Account) -> list[Row]:
 
 
 def statement(study: Study | None) -> list[Row]:
-    """Return the researcher's own words, with a mark for each that is missing."""
+    """Return the researcher's description of the study as (heading, text) rows, with a placeholder for empty fields."""
     study = study or Study()
     rows = {
         "Title": study.title,
@@ -55,7 +58,7 @@ def statement(study: Study | None) -> list[Row]:
 
 
 def for_patients(subject: Subject, account: Account) -> list[Row]:
-    """Return how well a patient is protected, and how long anything is kept."""
+    """Return the (heading, text) rows on how noise protects a patient, and on how long data and models are kept."""
     return [
         ("Noise", " ".join(_noise(account))),
         ("Other jobs", budgets.total(subject)),

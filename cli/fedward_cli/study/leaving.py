@@ -1,4 +1,4 @@
-"""Describe in plain language what an `Account` lets leave."""
+"""Describe in plain language which data a job sends out of a hospital, how often, and with which protection."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ _SHARED = {
 
 @dataclass(frozen=True, slots=True)
 class Leaving:
-    """One kind of thing that leaves the hospital.
+    """One kind of data that a job sends out of the hospital, such as updates or scores.
 
     Attributes:
-        facts: the fields of audit records that hold it; none if it is not audited.
-        most: how often it leaves in a job without interruptions; None if that is not fixed.
+        facts: the fields of the audit records in which these data are logged; empty if they are not audited.
+        most: how often they are sent in a job without interruptions; None if that is not fixed.
     """
 
     what: str
@@ -42,7 +42,10 @@ class Leaving:
 
 
 def what_leaves(account: Account) -> Iterator[Leaving]:
-    """Yield everything that leaves, the most revealing first. What foreign code only claims is marked."""
+    """Yield each kind of data that a job sends out of the hospital, the most revealing first.
+
+    A protection that depends on the researcher's own code is marked, because it cannot be verified.
+    """
     plan, allowance = account.plan, account.allowance
     counted = "cases or patients, as the foreign code counts them" if account.is_foreign else "patients"
     groups = _groups(allowance.min_cases, counted)

@@ -46,7 +46,10 @@ def first_sheet_as_text(review: Review) -> str:
 
 
 def as_text(review: Review, *, is_short: bool = False) -> str:
-    """Return both sheets for a terminal; `approve` shows a short form of the second."""
+    """Format a review for a terminal: its plain-language first sheet, and its technical second sheet.
+
+    `is_short` shortens the second sheet, as for `fedward approve`.
+    """
     lines = [first_sheet_as_text(review), "", " Second sheet: technical detail ".center(_WIDTH, "-")]
     lines += ["", textwrap.fill(plain(review.guarantee), _WIDTH)]
     facts = [row for row in review.facts if not is_short or row[0] in _IN_SHORT_FORM]

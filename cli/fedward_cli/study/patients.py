@@ -1,4 +1,7 @@
-"""Show which jobs have used a patient and what is held of them, and erase that. The name stays on this machine."""
+"""Find the jobs that have used a patient and the files that hold the patient's data, and erase those data.
+
+The patient's name is not sent to the cluster.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,7 @@ class Answer:
     """The result of a search for a patient: the jobs that used them, and the copies of their data.
 
     Attributes:
-        is_known: a job has used them, or a file names them.
+        is_known: a job has used the patient, or a file names the patient.
         obstacles: why an erasure is not, or would not be, complete.
     """
 
@@ -67,7 +70,7 @@ class Answer:
             self.is_known = self.has_copies = True
 
     def text(self, *, is_erased: bool) -> list[str]:
-        """Return the lines, with what the reader has to do next."""
+        """Return the lines to print: what the search found, its warnings, and what the user has to do next."""
         lines = [*self.lines, *(f"warning: {each}" for each in self.obstacles)]
         if self.is_known and not (self.has_copies or self.obstacles):
             lines.append("No copy of their name, scans, labels or scores was found.")

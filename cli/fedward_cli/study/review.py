@@ -25,17 +25,19 @@ _MOST_LISTED = 6
 
 @dataclass(frozen=True, slots=True)
 class Review:
-    """The content of the page. Much of its text comes from the hub, and is shown as plain text only.
+    """The content of a job's review, which a hospital reads before it approves the job.
+
+    Much of its text comes from the hub, and is shown as plain text only.
 
     Attributes:
         guarantee: One sentence with what is guaranteed, and what is not.
-        statement: The researcher's own words.
+        statement: The researcher's description of the study.
         facts: What follows from the plan and the hospital's policy.
-        stays: What does not leave.
+        stays: A sentence on which data do not leave the hospital.
         warnings: The warnings about the job, the gravest first.
-        appendix: The whole of the lists that `facts` cuts short.
+        appendix: The full versions of the lists that are shortened in `facts`.
         code: The researcher's files by path.
-        opening: The three statements with which the first sheet begins.
+        opening: The first sheet's rows on who receives what, the worst case, and what can be undone.
         for_patients: The first sheet's account of protection and retention.
         open_points: What to settle before signing.
         purpose: One sentence with what the job does.
@@ -60,7 +62,7 @@ class Review:
 
     @property
     def has_statement(self) -> bool:
-        """Whether the researcher has stated anything. If not, an open point says so."""
+        """Whether the researcher has filled in any field of the study's description."""
         return any(text != first_sheet.NOT_STATED for _, text in self.statement)
 
 

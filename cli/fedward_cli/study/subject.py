@@ -1,4 +1,4 @@
-"""What is reviewed: a job with a hospital's policy, from that hospital's cluster or from the job's file."""
+"""Load a job and a hospital's policy for a review, from that hospital's cluster or from the job's file."""
 
 from __future__ import annotations
 
@@ -145,7 +145,10 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
 
 
 def _measured(subject: Subject) -> Subject:
-    """Add the size of a built-in task's model. Measuring any other would run the code that is under review."""
+    """Return the subject with the model's parameter count and traffic estimates, if the job uses a built-in task.
+
+    Building the model of any other job would run the code that is under review.
+    """
     plan = subject.plan
     if not plan.model.is_built_in:
         return subject

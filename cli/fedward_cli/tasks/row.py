@@ -1,4 +1,4 @@
-"""What the commands need of a built-in task."""
+"""The interface through which the CLI's commands handle a built-in task, such as segmentation or classification."""
 
 from __future__ import annotations
 
@@ -27,15 +27,17 @@ class TaskCommands:
     Attributes:
         settings: Returns the main settings that were configured automatically.
         labels: Returns what a hospital's labels are used for, given a function that lists names.
-        describe: Returns the task's part of the result, given the hub's thresholds.
+        describe: Returns the task's section of `result.json`, given the decision thresholds that the hub chose.
         write_bundle: Writes the delivered model in the form in which it is passed on.
         prediction: What `fedward predict` writes for each scan.
         prediction_folder: The folder name that is suggested for `fedward predict --out`.
         purpose: Returns the words after "a model that", given a function that lists names.
         cautions: Returns the task's own warnings about what its updates reveal without noise.
         unused_fields: Returns the paths of fields that apply to the task, but have no effect on this plan.
-        footprint: Estimates what preparing a scan takes, given the share that is not zero; None without an estimate.
-        note_data: Stores in a run's folder what prediction needs to know of the sites' data sets, the largest first.
+        footprint: Estimates the cost of preprocessing a scan, given its fraction of non-zero voxels; None if the task
+            has no estimate.
+        note_data: Stores in a run's folder what prediction needs to know of the sites' data sets, given their folders
+            with the largest data set first.
         has_examples: Whether the report shows example cases, which `write_examples` of its program draws.
         has_private_baselines: Whether `--baselines` works with differential privacy.
     """

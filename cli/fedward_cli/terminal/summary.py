@@ -30,13 +30,13 @@ _MOST_EVALUATIONS = 3 * ROUNDS_IN_A_ROW
 
 
 def achievements(result: Result, folder: Path) -> Iterator[str]:
-    """Yield all that a completed run prints to standard output."""
+    """Yield the lines that a completed run prints to standard output: its scores, and the next steps."""
     yield from scores(result, folder)
     yield from next_steps(result, folder)
 
 
 def scores(result: Result, folder: Path) -> Iterator[str]:
-    """Yield the learning curve and the tables of a completed run, and then its result."""
+    """Yield the lines with a completed run's learning curve, its scores by site, and its overall scores."""
     if result.state != "Completed":
         return
     yield from _training(result, folder)
@@ -120,7 +120,10 @@ def _by_site(split: SplitScores, result: Result) -> Table:
 
 
 def _result(split: SplitScores, result: Result) -> Iterator[str]:
-    """Yield the scores of all sites together. A segmentation's distances need the explanations in the report."""
+    """Yield the lines with a split's scores over all sites.
+
+    A segmentation shows only its main metric, because distances such as HD95 need the report's explanations.
+    """
     headline = [split.headline] if split.headline else []
     others = [] if result.regions and headline else [score for score in split.overall if score not in headline]
     for score in headline:
@@ -162,7 +165,10 @@ def _gain(split: SplitScores, gain: Score) -> str:
 
 
 def _pages(finding: Finding, folder: Path) -> Iterator[str]:
-    """Yield where to see the labels of a finding. Only the terminal names cases, because it is not passed on."""
+    """Yield a line with the path of each page that shows the doubtful labels behind a finding.
+
+    The lines may name cases. Only terminal output does so, because reports are shared with others.
+    """
     for site, page in label_pages(finding, folder).items():
         cases = contradicted_cases(Folder(folder), site) if finding.code == LABELS_CONTRADICTED else []
         yield f"  see {listed(cases, 3)} in {folder / page}" if cases else f"  see {folder / page}"

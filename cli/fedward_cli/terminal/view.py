@@ -43,7 +43,7 @@ _OTHER_LINES = 6
 
 
 class View:
-    """Receives what happens during a job, and shows nothing."""
+    """The base class of the progress views. It ignores all updates, so it also serves as the silent view."""
 
     def show(self, progress: Progress) -> None: ...
 
@@ -53,7 +53,7 @@ class View:
 
 
 class _SiteWarnings:
-    """Gives a line when a site is first named for its labels or updates, and when a check of labels changes."""
+    """Yields each warning about a site's labels or updates once, and a line when a later label check differs."""
 
     def __init__(self) -> None:
         self._warned: dict[str, str] = {}
@@ -113,7 +113,10 @@ class Lines(View):
 
 
 class FewLines(Lines):
-    """A quieter `Lines` for a run that ends with a summary. Its milestones are the starts of trainings."""
+    """A view that prints fewer progress lines than `Lines`, for a run that ends with a summary.
+
+    Its only milestones are the start of the federated training, and the start of the sites' training alone.
+    """
 
     def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__(write, clock)
@@ -132,7 +135,10 @@ def _part_of_rounds(progress: Progress) -> int:
 
 
 def _prepared_quarters(progress: Progress) -> int:
-    """Return how many quarters of its cases the slowest site has prepared. Its connection marks the fourth."""
+    """Return how many quarters of its cases the slowest site has prepared, from 0 to 3.
+
+    The fourth quarter needs no progress line, because the site connects when it is done.
+    """
     shares = (site.fraction for site in progress.sites if site.stage == PREPARE)
     return min(3, int(4 * min(shares, default=0.0)))
 
@@ -143,7 +149,10 @@ def _prepared(progress: Progress) -> str:
 
 
 class LiveTable(View):
-    """Draws a bar of the rounds and a table of the sites, and updates them in place. If transient, both vanish."""
+    """Draws a progress bar of the rounds and a table of the sites, and updates them in place.
+
+    With `is_transient`, both are cleared when the view is closed.
+    """
 
     def __init__(self, console: Console, *, is_transient: bool = False) -> None:
         self._console, self._live = console, Live(console=console, refresh_per_second=2, transient=is_transient)

@@ -63,7 +63,10 @@ def points_of(parts: Sequence[RoundRecord], closed: ClosedRound | None, chosen_b
 
 
 def delivered_points(result: Result, at: float) -> list[Point]:
-    """Return the delivered model's scores as points with separate names, since the curves end with the last model."""
+    """Return the delivered model's scores as chart points, with names such as `delivered_dice` and `test_dice`.
+
+    They need their own names because the learning curves end with the last model, which may not be the delivered one.
+    """
     if result.model is None:
         return []
     step = result.model.round
@@ -92,7 +95,7 @@ def _measured(parts: Sequence[RoundRecord], chosen_by: str) -> dict[str, float]:
 
 
 def _with_named_means(values: dict[str, float], sites: Sequence[Metrics], *, is_pooled: bool) -> dict[str, float]:
-    """Repeat each mean of several sites' AUCs under a name that marks it as one."""
+    """Return `values` with each mean of several sites' AUCs added again under a name that ends in `_mean_of_sites`."""
     named = dict(values)
     for name, value in values.items():
         is_of_several = sum(name in metrics for metrics in sites) > 1
@@ -149,7 +152,9 @@ class TensorBoard:
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def write(self, records: Sequence[RoundRecord], rounds: Iterable[ClosedRound], *, is_over: bool = False) -> None:
-        """Write closed rounds, each passed once, and at the end the evaluation of the last model.
+        """Write the metrics of closed rounds as TensorBoard events, and with `is_over` those of the last model.
+
+        Pass each round in only one call.
 
         Args:
             records: The sites' round records. Updates of rounds that are not in `rounds` are ignored.

@@ -40,7 +40,7 @@ def course_findings(result: Result, out: Path) -> Iterator[Finding]:
 
 
 def has_local_tensors(result: Result, out: Path) -> bool:
-    """Return whether each site has kept a part of the model."""
+    """Return whether the job kept some of the model's tensors at each site instead of sharing them (`model.local`)."""
     try:
         return bool(Folder(out).read_plan().model.local)  # the results of releases before 0.6 do not record it
     except (OSError, InputError):

@@ -20,11 +20,11 @@ _SYMPTOMS: Mapping[str, Sequence[str]] = {
     Cause.TRANSPOSED: _OF_MOVED_MASKS,
     Cause.SKIPPED: (NoticeCode.SLICES_SKIPPED,),
 }
-"""For a verdict on a site's labels, the warnings with which the data check has reported the same fault."""
+"""The codes of the data check's warnings that report the same fault as the label check, by that fault."""
 
 
 def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
-    """Yield the warnings of the data check, the cases that were left out, and the traits of the data sets."""
+    """Yield the findings about the sites' data: warnings, excluded cases, unlabelled slices and undeclared patients."""
     yield from of_warnings([each for each in warnings if not _is_symptom(each, result)])
     yield from _unexplained_skips(result, warnings)
     if aside := [f"{site.set_aside_cases} at {site.name}" for site in result.sites if site.set_aside_cases]:
@@ -55,7 +55,7 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
 
 
 def of_warnings(warnings: Sequence[DataWarning]) -> Iterator[Finding]:
-    """Yield one finding for the warnings that differ only in their site and their number of cases."""
+    """Convert data warnings to findings, and merge those that differ only in their site and their number of cases."""
     groups: dict[tuple[str, str, str], list[DataWarning]] = {}
     for warning in warnings:
         groups.setdefault((warning.code, warning.statement or warning.message, warning.remedy), []).append(warning)

@@ -14,12 +14,15 @@ from fedward_protocol.label_check.findings import Findings, findings_path, read_
 from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS
 
 _FIRM_DOUBT_OF_MASK = 0.75
-"""The doubt from which a mask counts as contradicted. It equals no overlap with a prediction of confidence 0.5."""
+"""The doubt score, from 0 to 1, at or above which the model counts as firmly contradicting a case's mask.
+
+A mask gets this score if it does not overlap a prediction whose confidence is 0.5.
+"""
 _FIRM_DOUBT_OF_CLASS = 0.9
 
 
 def label_findings(result: Result) -> Iterator[Finding]:
-    """Yield the verdicts of the sites whose labels and model disagree, or are not known to agree."""
+    """Yield findings for the sites whose labels disagree with the model's predictions, or could not be judged."""
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
     for site, verdict in verdicts.items():
         if verdict.reason in WARNINGS:

@@ -18,7 +18,10 @@ from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.label_check.evidence import Cause
 
 _FIRST = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR, RESULT_OUTDATED, *Cause, WRONG_LABELS_LEARNT)
-"""The gravest warnings: a patient's wish may be ignored, or all other findings rest on faulty data."""
+"""The codes of the findings that are listed first within their severity, in this order.
+
+They mean that a patient's opt-out may have been ignored, or that all other findings rest on faulty data.
+"""
 
 
 def findings_of(result: Result, out: Path) -> tuple[Finding, ...]:
