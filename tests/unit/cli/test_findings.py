@@ -182,6 +182,13 @@ def test_a_site_that_left_a_clusters_job_and_reported_no_check_is_named(tmp_path
     assert (found["RoundClosed"].sites, found["LabelsNotReported"].sites) == (("south",), ("south",))
 
 
+@pytest.mark.parametrize(("training", "is_named"), [(2, True), (3, False), (0, False)])
+def test_a_site_too_small_for_a_verdict_on_its_labels_gets_that_cause(tmp_path, training, is_named):
+    unchecked = LabelVerdict(reason="LabelsNotReported", detail="No check.")
+    sites = runs.site_results(("south",), 6, label_check=unchecked, training_cases=training, validation_cases=1)
+    assert ("4 patients" in shown(tmp_path, runs.result(sites=sites))["LabelsNotReported"].message) == is_named
+
+
 @pytest.mark.parametrize("has_gaps", [False, True])
 def test_a_protection_is_stated_with_its_gaps(tmp_path, has_gaps):
     sites = runs.site_results(runs.SITES, 6, patient_loss=PrivacyLoss(epsilon=2, delta=1e-5))

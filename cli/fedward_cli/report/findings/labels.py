@@ -10,6 +10,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import Finding, Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_protocol.kept_models import LABELS_PAGE
+from fedward_protocol.label_check.evidence import FEWEST_PATIENTS
 from fedward_protocol.label_check.findings import Findings, findings_path, read_findings
 from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS
 
@@ -24,12 +25,15 @@ _FIRM_DOUBT_OF_CLASS = 0.9
 def label_findings(result: Result) -> Iterator[Finding]:
     """Yield findings for the sites whose labels disagree with the model's predictions, or could not be judged."""
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
+    too_small = _too_small_for_a_verdict(result)
     for site, verdict in verdicts.items():
         if verdict.reason in WARNINGS:
             message = verdict.statement or verdict.detail
             yield Finding(code=verdict.reason, sites=(site,), message=message, remedy=verdict.remedy)
         elif verdict.reason == NOT_REPORTED:
             message = verdict.statement or verdict.detail
+            if site in too_small:
+                message = f"The labels got no verdict, because that takes {FEWEST_PATIENTS} patients at a site."
             yield Finding(code=NOT_REPORTED, severity="note", sites=(site,), message=message, remedy=verdict.remedy)
     if weak := tuple(site for site, verdict in verdicts.items() if verdict.reason == MODEL_TOO_WEAK):
         yield Finding(
@@ -40,6 +44,14 @@ def label_findings(result: Result) -> Iterator[Finding]:
             "checked, or many are wrong or swapped.",
             remedy=f"If the scores are poor too, look at {LABELS_PAGE}.",
         )
+
+
+def _too_small_for_a_verdict(result: Result) -> set[str]:
+    """Return the sites that are known to have too few cases. A count of 0 may be withheld, and a test adds cases."""
+    if any(score.split != "validation" for score in result.scores):
+        return set()
+    counts = {site.name: (site.training_cases, site.validation_cases) for site in result.sites}
+    return {site for site, cases in counts.items() if all(cases) and sum(cases) < FEWEST_PATIENTS}
 
 
 def contradicted_cases(folder: Folder, site: str) -> list[str]:
