@@ -34,7 +34,10 @@ class Checkpoints:
         _delete(self.draft)
 
     def keep(self) -> None:
-        """Keep the draft, and of the earlier checkpoints only the one that this round started from."""
+        """Turn the draft into this round's checkpoint, and delete all earlier ones except the latest.
+
+        This round started from that one, and needs it again if the round is repeated.
+        """
         if not self.draft.exists():
             return
         _delete(self._kept)

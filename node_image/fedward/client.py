@@ -35,12 +35,12 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
 
     Args:
         model: what is trained. Its floating-point parameters and buffers are exchanged as float32.
-        training_cases: see `Federation`, whose attributes can also be set later.
-        validation_cases: likewise.
-        skipped_cases: likewise.
+        training_cases: the number of this site's training cases. It can also be set later, on the `Federation`.
+        validation_cases: the number of this site's validation cases; can also be set later.
+        skipped_cases: the number of cases that could not be read; can also be set later.
 
     Raises:
-        RuntimeError: the program was not started by Fedward, nor alone.
+        RuntimeError: the program was neither started by Fedward nor run alone with `FEDWARD_DATA`.
     """
     current = job()
     if current.initial is not None:
@@ -146,7 +146,7 @@ class Federation:
         return by_part(given, placed.parts)
 
     def _count(self, patients: Split[str]) -> None:
-        """Set the numbers of cases from each case's patient."""
+        """Set the numbers of training, validation and test cases, given the patient of each case in each split."""
         self.training_cases = len(patients.training)
         self.validation_cases = len(patients.validation)
         self.test_cases = len(patients.test)
@@ -203,7 +203,7 @@ class Federation:
 
 
 class _Alone(Federation):
-    """A federation of this process only."""
+    """A federation for a program that runs without Fedward's other processes, as the only site."""
 
     def __init__(self, current: Job, first: Arrays, *cases: int) -> None:
         super().__init__(current, *cases)

@@ -15,7 +15,10 @@ _FILE = "crash.json"
 
 
 def find_place(error: BaseException, code: Path) -> CrashPlace | None:
-    """Return the innermost place below the folder `code`, of the earliest cause that has one."""
+    """Return the file and line at which the code in the folder `code` raised an error; None if it was not involved.
+
+    Of a chain of exceptions, the earliest one that passed through that code counts, with its innermost frame there.
+    """
     root = os.path.realpath(code)
     for cause in reversed(_causes(error)):
         for frame, line in reversed(list(traceback.walk_tb(cause.__traceback__))):
@@ -27,14 +30,17 @@ def find_place(error: BaseException, code: Path) -> CrashPlace | None:
 
 
 def write_place(folder: Path, place: CrashPlace | None) -> None:
-    """Store a place beside the job file. Of several processes, the first one has the cause."""
+    """Write the file and line of a crash into `folder`, unless another process of the program has done so already.
+
+    The first process to fail shows the cause; the others fail as a consequence.
+    """
     if place is not None:
         with suppress(OSError), (folder / _FILE).open("x") as file:
             json.dump(asdict(place), file)
 
 
 def read_place(folder: Path) -> CrashPlace | None:
-    """Return the place that a program has stored, if any."""
+    """Return the file and line of a crash that `write_place` has stored in `folder`; None if there are none."""
     with suppress(OSError, ValueError, TypeError):
         return CrashPlace(**json.loads((folder / _FILE).read_text()))
     return None

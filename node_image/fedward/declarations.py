@@ -1,4 +1,8 @@
-"""Recognise the hospital's cases among those that a program has found by itself."""
+"""Match the cases that a training program has listed by itself with the cases of the hospital's data set.
+
+The hospital declares each case's patient and split, and whether it is excluded. A match applies these declarations to
+the program's case.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +21,11 @@ _MOST_FILES = 32
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """What a hospital declares about one case.
+    """The patient and split that a hospital has given one case of its data set, and whether the case is excluded.
 
     Attributes:
-        has_patient: The patient is declared, and is not just the case's name.
-        part: The case's part in the hospital's own split, or None if the job draws it.
+        has_patient: The hospital has named the case's patient. Otherwise `patient` is just the case's name.
+        part: The split, such as "training", to which the hospital has assigned the case; None if the job chooses.
         is_excluded: The case is set aside, or an opt-out excludes its patient.
     """
 
@@ -34,10 +38,12 @@ class Declared:
 
 
 class Declarations:
-    """The declared cases of one data set. There are none if Fedward cannot read its layout.
+    """The cases of one data set with the patients, splits and exclusions that the hospital has declared.
+
+    It has no cases if Fedward cannot read the data set's layout.
 
     Attributes:
-        opt_outs: The patients whom each line of the opt-outs means among these cases.
+        opt_outs: For each line of the hospital's opt-out lists, the patients of these cases whom it identifies.
     """
 
     def __init__(self, root: Path, cases: Sequence[Declared] = (), opt_outs: Matches | None = None) -> None:
@@ -51,7 +57,10 @@ class Declarations:
         self._by_patient = _index((case.patient, case) for case in cases)
 
     def find(self, case: object) -> Declared | None:
-        """Return the declarations of a program's case, which is known by a file, by its folder or by its name."""
+        """Return the hospital's entry for a case that a program has listed; None if no entry matches.
+
+        The case is matched by the paths of its files, then by their folder, and finally by its name.
+        """
         paths = [path for path in paths_in(case) if path and "\0" not in path] if self.cases else []
         for index in (self._by_file, self._by_folder):
             if found := [each for path in paths if (each := self._look_up(index, path))]:
@@ -59,7 +68,7 @@ class Declarations:
         return self._by_name.get(case) if isinstance(case, str) else None
 
     def find_patient(self, name: str) -> Declared | None:
-        """Return the declarations of the patient who has this name, or who has the only case with it."""
+        """Return the hospital's entry for the patient called `name`, or else for the case of that name; or None."""
         return self._by_patient.get(name) or self._by_name.get(name)
 
     def restricts_cases(self) -> bool:
@@ -90,9 +99,9 @@ def _index(pairs: Iterable[tuple[str, Declared]]) -> dict[str, Declared]:
 
 
 def _strictest(cases: Sequence[Declared]) -> Declared:
-    """Merge the declarations of cases that a program uses as one, such as a pair of scans to register.
+    """Merge the hospital's entries for cases that a program uses as one, such as a pair of scans to register.
 
-    The result is excluded if any case is, and unused if their parts differ.
+    The result is excluded if any case is. Its split is "unused" if the cases are in different splits.
     """
     first = min(cases, key=lambda case: case.name)
     has_one_part = all(case.part == first.part for case in cases)

@@ -69,7 +69,10 @@ class Exchange:
         self._is_loaded = True
 
     def check_loaded(self, model: Model) -> bool:
-        """Return whether the program has loaded the received weights, or has them anyway. Warn if it has not."""
+        """Return whether `model` got the round's global weights, and warn if it did not.
+
+        It got them if the program has called `load`, or if its tensors equal the global ones anyway.
+        """
         if self._is_loaded or self._has_received_weights(model):
             return True
         warnings.warn(NOT_LOADED_WARNING, stacklevel=3)
@@ -158,7 +161,7 @@ class Exchange:
         return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])
 
     def _delete_old_local(self) -> None:
-        """Delete old files of `model.local` tensors, except for this round's start and for the best model."""
+        """Delete the saved `model.local` tensors of earlier rounds, except the latest and those of the best model."""
         earlier = self._local_files()
         of_best = max((each for each in earlier if each <= self._local_file(self._best_round)), default=None)
         for old in earlier[:-1]:
@@ -189,6 +192,6 @@ class Exchange:
         return self._job.state / f"local-{round_number:05}.safetensors"
 
     def _local_files(self) -> list[Path]:
-        """Return the files of this site's own tensors that are not newer than the received model, oldest first."""
+        """Return the saved `model.local` tensors of the rounds up to that of the received model, oldest file first."""
         newest = self._local_file(self._model_round)
         return sorted(each for each in self._job.state.glob("local-*.safetensors") if each <= newest)

@@ -1,4 +1,4 @@
-"""The cases that a program has found by itself, with their patients and their identity in a cohort."""
+"""Identify the cases that a training program has listed by itself: their files, their patients and their names."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from fedward_protocol.datasets.enrolment import Candidate
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 
 _MOST_NAMED_CASES = 100_000
-"""With more cases than this, the cohort holds only the patients."""
+"""If a program lists more cases than this, the job's cohort records only the patients, and not each case."""
 _END_OF_NAME = re.compile(r"_|\.(?=[A-Za-z])|$")
 
 
 @dataclass(frozen=True, slots=True)
 class GivenCase:
-    """One case of a program.
+    """A case that a training program has listed by itself, and the hospital's case that it matches.
 
     Attributes:
-        own: The case under the program's names, as the cohorts of releases up to 0.5 have it.
-        named: The case under the hospital's names, as far as they are known.
-        declared: The declarations of the case, or those of its patient if only the patient is recognised.
+        own: The case and its patient under the names that the program uses.
+        named: The same case under the hospital's names, as far as they are known.
+        declared: The hospital's entry for the case, or for its patient if only the patient is recognised.
     """
 
     own: Candidate
@@ -34,7 +34,11 @@ class GivenCase:
 
 
 def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarations: Declarations) -> list[GivenCase]:
-    """Relate a program's cases to the hospital's. Without `patients`, an unknown case is a patient of its own."""
+    """Match each of a program's cases with a case of the hospital's data set, where that is possible.
+
+    `patients` has the program's name for each case's patient. If it is None, the hospital's patients are used, and an
+    unmatched case counts as a separate patient.
+    """
     root = declarations.root
     files = [files_of(case, root) for case in cases]
     found = [declarations.find(case) for case in cases]
@@ -58,12 +62,18 @@ def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarati
 
 
 def are_positions(patients: Sequence[str]) -> bool:
-    """Return whether the patients are just 0, 1, 2 and so on. Number 10 then need not be the hospital's 10.png."""
+    """Return whether the patients' names are just their positions in the list: "0", "1", "2" and so on.
+
+    Such names identify nobody: the program's patient 10 need not be the one in the hospital's file 10.png.
+    """
     return all(name == str(position) for position, name in enumerate(patients))
 
 
 def groups_of(cases: Sequence[GivenCase]) -> list[str]:
-    """Return each case's group. Cases share a group if the hospital or the program gives them one patient."""
+    """Return a group name for each case, so that all cases of one patient can be put into the same split.
+
+    Two cases are in one group if either the hospital or the program assigns them to the same patient.
+    """
     neighbours: dict[tuple[str, str], set[tuple[str, str]]] = defaultdict(set)
     for case in cases:
         links = {("program", case.own.patient)} | ({("hospital", case.declared.patient)} if case.declared else set())

@@ -20,14 +20,18 @@ from fedward_protocol.tasks import built_in_task
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, has_covariance
 
 OUTPUT_TENSORS = "output_tensors"
-"""The name of a model's attribute that maps each output tensor to whether only its rows depend on the outputs.
+"""The name of an optional attribute of a model, which lists the tensors of its output layers.
 
-Shapes do not show these tensors if `model.initial` has other outputs, but equally many.
+It maps each tensor's name to whether the set of outputs affects only that tensor's rows. Comparing shapes would miss
+these tensors if `model.initial` predicts different labels, but equally many.
 """
 _COPY = "from the job that trained it, copy"
 _NEW_LOGIT_GAP = 3
 _MOST_LEFT_OUT = 0.25
-"""The largest share of a model's values that may be in tensors whose shape differs from `model.initial`."""
+"""The largest share of a model's values that may be in tensors whose shape differs from that in `model.initial`.
+
+With more, the initial weights count as those of another network.
+"""
 
 
 def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]:
@@ -78,9 +82,10 @@ def describe_left_out(names: Sequence[str]) -> str:
 
 
 def _take_profiles(own: Arrays, found: Arrays, *, is_trained: bool) -> Arrays:
-    """Remove the profile tensors from `own` and `found`, and return the profiles to load.
+    """Remove the profile tensors from the new model (`own`) and the initial weights (`found`); return those to load.
 
-    Only a job that does not train keeps the profiles of the earlier model.
+    Profiles are statistics of the training scans and the validation cases, which `training.predictionChecks` stores in
+    the model. Only a job that does not train keeps the profiles of the initial weights.
     """
     profiles = {name: own.pop(name) for name in PROFILES if name in own}
     if has_covariance(found):  # every site of this job would receive it
@@ -93,7 +98,10 @@ def _take_profiles(own: Arrays, found: Arrays, *, is_trained: bool) -> Arrays:
 
 
 def _without_bundling(found: Arrays, own: Arrays) -> Arrays:
-    """Undo what a bundle does to a linear head: it adds the frozen backbone, and drops the solver's memory."""
+    """Adapt the initial weights `found` to a model `own` that is only a linear head; otherwise return them unchanged.
+
+    A delivered bundle also contains the frozen backbone, which is dropped here. The solver's state is taken from `own`.
+    """
     is_linear_head = all(name.startswith(HEAD_TENSORS) for name in own)
     if not is_linear_head:
         return found
@@ -104,7 +112,11 @@ def _without_bundling(found: Arrays, own: Arrays) -> Arrays:
 
 
 def _other_channels(own: Arrays, found: Arrays) -> list[str]:
-    """Return the tensors that differ only in their channels; none if the networks differ in more than that."""
+    """Return the names of the tensors whose numbers of channels differ between the model and the initial weights.
+
+    `own` is the model, and `found` the initial weights. The list is empty if they differ in more than channels, or if
+    the differing tensors make up too much of the model.
+    """
     if own.keys() != found.keys():
         return []
     names = [name for name in own if own[name].shape != found[name].shape]
@@ -116,9 +128,10 @@ def _other_channels(own: Arrays, found: Arrays) -> list[str]:
 
 
 def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> Arrays:
-    """Return the output layers among some tensors, with the earlier weights of each output that both models have.
+    """Rebuild the output layers among `names`, so that each label or class keeps its weights from `model.initial`.
 
-    With softmax, a new output starts as a less likely copy of the background, so that no prediction changes at first.
+    `own` is the new model, and `found` the initial weights; their outputs are matched by name. With softmax, a new
+    output starts as a less likely copy of the background, so that no prediction changes at first.
     """
     before = plan.get("training", {}).get("initialOutputs")
     if not before:

@@ -60,7 +60,10 @@ def arrays_of(model: Model) -> Arrays:
 
 
 def tied_names(model: Model, names: Iterable[str] = ()) -> dict[str, str]:
-    """Map each other name of a tied tensor to its last name, whose values the tensor has after loading."""
+    """Find the tensors that a model has under several names, and map each earlier name to the tensor's last name.
+
+    Loading copies values name by name, so a tied tensor ends up with the values stored under its last name.
+    """
     memories: dict[str, object] = {}
     for name, each in named_like(_tensors(model), names).items():
         if not hasattr(each, "data_ptr"):

@@ -129,7 +129,7 @@ def classification(
         probabilities: (cases,) of the positive class, or (cases, classes); after sigmoid or softmax.
         labels: class numbers (cases,), or 0 and 1 (cases, classes) if a case can have several. NaN means unknown.
         cases: as in `per_case`.
-        patients: likewise.
+        patients: as in `per_case`.
         classes: their names, the same at every site; by default their numbers.
         values: further metrics, as in `per_case`.
 

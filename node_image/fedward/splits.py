@@ -1,4 +1,4 @@
-"""Divide a program's cases by patient, as far as the hospital has not divided them."""
+"""Divide a program's cases by patient into training, validation and test, respecting the hospital's own split."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Split(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """Each case's part, and the name that its patient has in the job's cohort."""
+    """For each case, its split ("training", "validation", "test" or "unused") and its patient's name in the cohort."""
 
     parts: list[Part]
     patients: list[str]
@@ -71,7 +71,7 @@ def divide(cases: list[T], patients: list[str], job: Job) -> Split[T]:
 
 
 def by_part(cases: list[T], parts: list[Part]) -> Split[T]:
-    """Sort cases into their parts, and leave out the unused ones."""
+    """Sort cases into training, validation and test lists; `parts` names each case's split, or "unused" to omit it."""
 
     def cases_in(wanted: Part) -> list[T]:
         return [case for case, part in zip(cases, parts, strict=True) if part == wanted]
@@ -80,7 +80,7 @@ def by_part(cases: list[T], parts: list[Part]) -> Split[T]:
 
 
 def parts_of(cases: list[T], patients: list[str], job: Job) -> list[Part]:
-    """Return the part that the job's cohort has for each case.
+    """Return each case's split in this job: "training", "validation", "test" or "unused".
 
     Raises:
         RefusedError: there is no case, or not one patient for each.
@@ -89,12 +89,15 @@ def parts_of(cases: list[T], patients: list[str], job: Job) -> list[Part]:
 
 
 def place(cases: Sequence[object], patients: list[str] | None, job: Job, proposed: Sequence[Part] = ()) -> Placement:
-    """Apply the hospital's declarations and the job's cohort to the cases that a program has found.
+    """Assign a split and a patient to each case that a training program has listed by itself.
+
+    The hospital's own patients, splits and exclusions apply. So does the job's cohort, which is the set of patients
+    that was fixed when the job first started.
 
     Args:
-        cases: objects of any type. One that names a file of a hospital's case gets that case's declarations.
+        cases: objects of any type. One that contains the path of a hospital's scan is treated as that scan's case.
         patients: the program's name for each case's patient; None if every case has files and no such name.
-        job: the site's part in the job.
+        job: the job as this site runs it.
         proposed: the program's own split. It is kept unless the hospital has one, or it divides a patient.
 
     Raises:
@@ -141,7 +144,10 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
 
 
 def _place_pooled(cases: Sequence[object], patients: list[str], job: Job) -> Placement:
-    """Divide the cases of a baseline on several sites' folders, which has no cohort of its own."""
+    """Split the pooled cases of several sites' folders for a baseline, leaving out each site's opted-out patients.
+
+    Unlike a federated job, a baseline stores no cohort.
+    """
     given = recognise(cases, patients, Declarations(Path("/")))
     excluded: set[str] = set()
     for folder in job.folders:
@@ -184,7 +190,10 @@ def _is_excluded(case: GivenCase) -> bool:
 
 
 def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, proposed: Sequence[Part]) -> list[Part]:
-    """Return each case's part in a new cohort."""
+    """Choose each case's split when a job first starts. Excluded cases and `withdrawn` patients become "unused".
+
+    `proposed` is the split that the program itself has given each case, if any.
+    """
     are_usable = [not _is_excluded(each) and each.named.patient not in withdrawn for each in cases]
     if is_external(job):
         return ["test" if is_usable else "unused" for is_usable in are_usable]
@@ -209,7 +218,11 @@ def _by_part(groups: Sequence[str], parts: Sequence[Part | None]) -> dict[Part |
 def _parts_of_groups(
     declared: dict[Part | None, set[str]], proposed: dict[Part | None, set[str]], usable: set[str], job: Job
 ) -> dict[str, Part]:
-    """Return the part of each patient group. Unusable groups stay in the draw, so that no other group moves."""
+    """Assign each patient group to a split.
+
+    `declared` and `proposed` list the groups in each split according to the hospital and to the program. Groups that
+    are not `usable` still take part in the random draw, so that excluding one moves no other group.
+    """
     data = job.plan["data"]
     seed = job.plan["seed"]
     validation = declared["validation"]
@@ -232,6 +245,9 @@ def _parts_of_groups(
 
 
 def _can_keep(proposed: dict[Part | None, set[str]], available: set[str]) -> bool:
-    """Return whether a program's own split divides no patient, and none of its parts has become empty."""
+    """Return whether the split that a program has `proposed` can be used for the `available` patient groups.
+
+    No group may be in both training and validation. Training must keep a group, and so must validation if it had any.
+    """
     training, validation = proposed["training"] & available, proposed["validation"] & available
     return bool(training) and training.isdisjoint(validation) and bool(validation) == bool(proposed["validation"])

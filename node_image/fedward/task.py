@@ -188,7 +188,7 @@ class Task:
             steps: optimiser steps taken.
             loss: mean training loss.
             epsilon: privacy loss of a patient in this job so far, if the program trains with differential privacy.
-            delta: likewise.
+            delta: the δ that belongs to `epsilon`.
 
         Raises:
             RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1 or above
@@ -263,15 +263,16 @@ class Task:
         self._federation._send(stopped=self._number)
 
     def _enter(self, stage: str) -> None:
-        """Add the time since the last call to the stage that ends."""
+        """Begin timing `stage`, and add the time since the last call to the previous stage's total."""
         now = time.monotonic()
         self._seconds[self._stage] += now - self._since
         self._stage, self._since = stage, now
 
     def _of_the_right_split(self, metrics: Mapping[str, Metric]) -> Mapping[str, Metric]:
-        """Return the metrics if they are of the task's split.
+        """Return the metrics after checking that they come from the right patients.
 
-        A test on other cases is dropped with a warning, so that the job still delivers its model.
+        Validation scores that include test patients raise a RefusedError. Test scores that include other patients are
+        only dropped with a warning, so that the job still delivers its model.
         """
         patients = set(metrics.single.patients) if isinstance(metrics, Scores) else set()
         if not self.tests and patients & self._federation._test_patients:

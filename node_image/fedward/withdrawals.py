@@ -1,4 +1,4 @@
-"""Find whom the opt-outs mean among a program's own cases, and stop the site where that is not possible."""
+"""Apply the hospital's opt-out lists to cases that a program has listed by itself, or refuse to go on."""
 
 from __future__ import annotations
 
@@ -20,7 +20,11 @@ _WORKBOOK = ".xlsx"
 
 
 def match_withdrawals(cases: Sequence[GivenCase], declarations: Declarations) -> Matches:
-    """Match the opt-outs with the hospital's and the program's names. The result uses the cohort's names."""
+    """Find the patients among a program's cases whom the hospital's opt-out lists identify.
+
+    Each line is compared with both the hospital's and the program's names. The result names the patients as the job's
+    cohort does.
+    """
     root = declarations.root
     of_program: dict[str, set[str]] = defaultdict(set)
     of_hospital: dict[str, set[str]] = defaultdict(set)
@@ -43,12 +47,12 @@ def match_withdrawals(cases: Sequence[GivenCase], declarations: Declarations) ->
 
 
 def check_enforced(cases: Sequence[GivenCase], declarations: Declarations, unsettled: Iterable[Line]) -> None:
-    """Refuse cases among which a patient who has opted out may be hidden.
+    """Refuse to go on if a patient who has opted out may be among the cases that match none of the hospital's.
 
     Args:
         cases: the program's cases.
         declarations: the hospital's declared cases and opt-outs.
-        unsettled: the opt-out lines that fit no case, and no member who has left the job's cohort.
+        unsettled: the opt-out lines that match neither a case nor a patient who has already left the job's cohort.
 
     Raises:
         RefusedError: DATASET_UNREADABLE.
@@ -101,7 +105,10 @@ def _renamed(verdict: Verdict, names: Mapping[str, set[str]]) -> Iterator[Verdic
 
 
 def _named_in_tables(lines: set[Line], root: Path) -> set[Line]:
-    """Return the opt-out lines whose name occurs in a table or JSON file; all lines if there is a workbook."""
+    """Return the opt-out lines whose name occurs in a table or JSON file below `root`.
+
+    An Excel workbook is not searched, so all lines are returned if there is one.
+    """
     found: set[Line] = set()
     for path in find_lists(root, endings=(*TABLES, ".json", _WORKBOOK)) if lines else ():
         if may_be_opt_out_list(path):

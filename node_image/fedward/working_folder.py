@@ -37,10 +37,10 @@ _TEXT_METHODS = frozenset(
 
 @dataclass(slots=True)
 class _Start:
-    """The folder in which this process was started.
+    """The working folder in which this process was started, and what is needed to notice its use by the program.
 
     Attributes:
-        shared: if the program runs there, the names in its code with the time of their last change.
+        shared: if the program stays in that folder, the modification time of each file that its code may name.
         modules: the number of imported modules at the last check.
     """
 
@@ -53,7 +53,12 @@ _start = _Start()
 
 
 def enter(program: Path, job: Job) -> None:
-    """Change to a writable folder of this site, unless the program may need files of a writable current one."""
+    """Choose the training program's working folder, and change to it.
+
+    That is usually a folder in the site's own state, so that sites on one machine do not overwrite each other's files.
+    The program stays in the current folder if it seems to need files there, provided that the folder is writable or the
+    program refers to its parent. A script with `include` runs in the folder of its own files.
+    """
     script = job.plan["model"].get("script") or {}
     start = _start.folder = Path.cwd()
     if script.get("include"):
@@ -77,7 +82,10 @@ def enter(program: Path, job: Job) -> None:
 
 
 def note_differences(job: Job) -> None:
-    """List the modules that were imported from the start folder, and the named files that were changed there."""
+    """Record how a local run has relied on the folder that it was started in, which a hospital would not have.
+
+    Two files in the state folder list the modules imported from there, and the files changed there.
+    """
     start = _start.folder
     if start is None or not (job.plan["model"].get("script") or {}).get("files"):
         return
@@ -109,7 +117,7 @@ def _may_read(folder: Path, sources: Iterable[str], names: Iterable[str]) -> boo
 
 
 def _names_in(sources: Iterable[str], arguments: Iterable[str]) -> set[str]:
-    """Return the first part of each text in a program that could be a relative path."""
+    """Return the file and folder names that a program may use: the first path component of each string and argument."""
     texts = {each.rpartition("=")[2] for each in arguments}.union(*map(_strings_in, sources))
     return {text.removeprefix("./").partition("/")[0] or ("." if text == "./" else "") for text in texts} - {""}
 
