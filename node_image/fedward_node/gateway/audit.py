@@ -149,7 +149,7 @@ def sealed_records(folder: Path) -> Iterator[dict[str, Any]]:
 
 @dataclass(frozen=True, slots=True)
 class Genesis:
-    """A log's first record. Its SHA-256, `chain`, identifies the log."""
+    """The first record of an audit log. Its SHA-256, `chain`, identifies the log."""
 
     chain: str
     time: str
@@ -161,7 +161,11 @@ class Genesis:
         return self.facts.get("follows")
 
     def belongs_to(self, known: str | None) -> bool:
-        """Return whether a ledger that has noted the chain `known`, or none yet, was kept with this log."""
+        """Return whether this audit log is the one that the privacy ledger was used with.
+
+        `known` is the log's identifier that the ledger has stored. A ledger without one fits only a log that has no
+        archived predecessor.
+        """
         return self.follows is None if known is None else known == self.chain
 
 
@@ -177,7 +181,10 @@ def read_genesis(folder: Path) -> Genesis | None:
 
 
 def find_damage(folder: Path) -> str | None:
-    """Return why `AuditLog` could not continue a log. Unlike `verify`, this accepts no log, and a torn last line."""
+    """Return the place and kind of damage that keeps `AuditLog` from appending to a log; None if there is none.
+
+    Unlike `verify`, this tolerates a missing log and an incomplete last line.
+    """
     found, last = Verdict(), max(folder.glob("*.jsonl"), default=None)
     place = ""
     try:

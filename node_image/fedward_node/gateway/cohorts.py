@@ -1,4 +1,7 @@
-"""Store each job's cohort. It outlives the trainer's pod and the job, and never leaves the site."""
+"""Store each job's cohort: the pseudonymised cases that it uses at this site, with their patients and splits.
+
+A cohort outlives the trainer's pod and the job, and never leaves the site.
+"""
 
 from __future__ import annotations
 
@@ -57,11 +60,11 @@ class CohortStore:
             self.write_cohort(job, change(self.cohort(job)))
 
     def file_of(self, job: str) -> Path:
-        """Return the file of a job's members."""
+        """Return the path of the file that lists the cases in a job's cohort."""
         return self._path(job, "members")
 
     def note_use(self, job: str) -> None:
-        """Set `last_use` to now."""
+        """Record the current time as the last time that a job's trainer called the gateway."""
         with suppress(FileNotFoundError):
             os.utime(self._path(job, "job"))
 
@@ -84,7 +87,7 @@ class CohortStore:
         return found
 
     def uses(self, pseudonyms: Collection[str]) -> Iterator[PatientUse]:
-        """Yield how each job has used the patient who has, or whose case has, one of these pseudonyms."""
+        """Yield each job and split in which a patient was used. A pseudonym may identify the patient or a case."""
         by_job = self.patients_with(pseudonyms)
         for record in self.records():
             members = self.cohort(record.job.uid).members
@@ -112,9 +115,10 @@ class Cohorts:
         self._announced: dict[str, int] = {}
 
     async def read(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> Cohort:
-        """Return a job's cohort or, until it is fixed, the members of the jobs whose model `initial` it continues.
+        """Return a job's cohort. If it has none yet, return the cases of the earlier jobs whose model it continues.
 
-        `ancestors` are the uids of such jobs in the plan. They bridge a job in which this site took no part.
+        `initial` is the digest of the model that the job starts from. `ancestors` are the uids of the jobs that trained
+        that model, which also leads to earlier jobs if this site took no part in the last one.
         """
         async with self._writing:
             return await asyncio.to_thread(self._read, token, initial, ancestors)
@@ -152,11 +156,11 @@ class Cohorts:
             self._sizes[token.job.uid] = _sizes_of(cohort)
 
     def patients(self, token: JobToken, part: Part) -> int:
-        """Return the number of a job's patients in a part; 0 if the job has no cohort."""
+        """Return the number of patients in one split of a job's cohort; 0 if the job has no cohort."""
         return self._size(token, part).patients
 
     def announce(self, token: JobToken, validation_cases: int) -> None:
-        """Remember the number of validation cases in a trainer's hello."""
+        """Remember the number of validation cases that a trainer has reported when it connected."""
         self._announced[token.job.uid] = validation_cases
 
     def cap_counts(self, received: Report, token: JobToken, part: Part = "validation") -> None:
@@ -175,7 +179,11 @@ class Cohorts:
                 mean.count = most
 
     def hide_departures(self, received: Report, leaving: Report, token: JobToken, part: Part) -> None:
-        """Withhold the exact scores in `leaving` if the split's patients have changed since its first scores left."""
+        """Remove the exact scores from the outgoing message `leaving` if they could reveal a patient who has left.
+
+        That is so if the patients of the split `part` have changed since its first scores were sent to the hub.
+        `received` is the trainer's original message.
+        """
         self._departures.hide(received, leaving, token, part, self._size(token, part))
 
     def note_use(self, token: JobToken) -> None:

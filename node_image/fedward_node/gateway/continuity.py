@@ -1,6 +1,7 @@
-"""Notice a restore or a loss, after which the privacy ledger may show too little as spent.
+"""Notice a restore from a backup or a loss of files, after which the privacy ledger may show too little as spent.
 
-The ledger notes the chain of the audit log and the site's keys that it was used with. Only `maintenance` changes them.
+The ledger stores the identifiers of the audit log and of the site's keys that it was used with. Only the commands in
+`maintenance` change these identifiers.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """What the site's operator publishes for its gateway.
+    """The identifiers of the site's keys, which the operator publishes so that the gateway can notice a restore.
 
     Attributes:
         operator_key: digest of the key that verifies job tokens. A rebuilt cluster has another.
@@ -57,7 +58,11 @@ class Installation:
 
 
 def find_obstacles(ledger: Ledger, audit: Path, installation: Installation, uncharged: int) -> Iterator[str]:
-    """Yield what a person has to settle before anything leaves, each with its remedy."""
+    """Yield each mismatch between privacy ledger, audit log and site keys, as a message with its remedy.
+
+    The gateway sends nothing to the hub until an administrator has resolved them. `uncharged` is the number of rounds
+    that the audit log records and the ledger lacks.
+    """
     genesis, chain = read_genesis(audit), ledger.note(Note.CHAIN)
     if chain is not None and not any(path.stat().st_size for path in audit.glob("*.jsonl")):
         yield f"the audit log is missing; put an export back with {SETTLE} --from, or begin a new log with {ARCHIVE}"
@@ -76,7 +81,7 @@ def find_obstacles(ledger: Ledger, audit: Path, installation: Installation, unch
 
 
 def note_origin(ledger: Ledger, audit: Path, installation: Installation) -> None:
-    """Note in the ledger that it belongs to this log and to these keys."""
+    """Store the identifiers of the current audit log and site keys in the ledger, so that a later change is noticed."""
     genesis = read_genesis(audit)
     ledger.set_note(Note.CHAIN, genesis.chain if genesis else None)
     ledger.set_note(Note.OPERATOR_KEY, installation.operator_key)
@@ -126,7 +131,7 @@ def count_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> int
 
 
 def _cost_of(update: Mapping[str, Any]) -> Cost | None:
-    """Return the cost that a record's ε and δ were computed from. Only Gaussian noise has a δ."""
+    """Recover an update's privacy cost from the ε and δ in its audit record. A δ means that the noise was Gaussian."""
     epsilon, delta = update.get("epsilon") or 0.0, update.get("delta")
     if delta:
         return Cost(gaussian=(gaussian_mu(epsilon, delta) * _ROUNDED_UP) ** 2)

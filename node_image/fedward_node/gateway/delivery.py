@@ -1,6 +1,7 @@
-"""Receive a completed job's model from the hub, and the site's own files for it from the trainer.
+"""Store a completed job's model at the hospital, with the site's local layers and scores that belong to it.
 
-The gateway fetches the model itself, so that this works with any trainer and outlasts the trainer's pod.
+The gateway fetches the model from the hub itself, so that this works with any trainer and outlasts the trainer's pod.
+The other files come from the trainer.
 """
 
 from __future__ import annotations
@@ -91,7 +92,7 @@ class Deliveries:
         return list(_own_files(token, receipt))
 
     async def _open(self, token: JobToken, plan: Plan, finish: pb.Finish) -> Receipt:
-        """Return the job's receipt, and create it when the hub first announces the delivered model."""
+        """Return the record of the job's delivered model and its files; create it when the hub first names a model."""
         model = finish.model
         announced = _kept_file(model)
         receipt = self._store.find(token.plan_digest)
@@ -123,7 +124,7 @@ class Deliveries:
         return receipt
 
     async def _take_model(self, token: JobToken, receipt: Receipt, keep: int) -> None:
-        """Fetch and store the model, or note in the receipt why that failed."""
+        """Download and store the delivered model, or write the reason for the failure into its record, `receipt`."""
         draft = self._store.draft(receipt, MODEL)
         displaced = self._store.surplus(receipt.with_file(MODEL, receipt.model), keep)
         try:
@@ -181,7 +182,9 @@ class Deliveries:
             yield chunk
 
     async def keep_file(self, token: JobToken, parts: AsyncIterator[pb.OwnFilePart]) -> None:
-        """Store one of a trainer's own files beside its job's model. The first version of each stays.
+        """Store a file from the trainer, such as local layers or scores, beside the job's delivered model.
+
+        A file that is stored already is not replaced.
 
         Raises:
             RefusedError: the job has not delivered a model, the file is not what it may be, or there is no room.
@@ -247,7 +250,7 @@ def _kept_file(announced: pb.ModelRef) -> KeptFile:
 
 
 def _own_files(token: JobToken, receipt: Receipt) -> dict[str, int]:
-    """Return the files that a job's trainer may add, and the most bytes of each."""
+    """Return the size limit in bytes, by file name, of each file that a trainer may store with the delivered model."""
     limits = {SCORES: _MOST_SCORES_NBYTES}
     if receipt.needs_local:
         limits[LOCAL] = receipt.model.nbytes

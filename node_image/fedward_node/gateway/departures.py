@@ -1,4 +1,4 @@
-"""Within a job, the exact scores of a split leave for one set of patients only.
+"""Withhold a split's exact scores once its patients have changed during a job, for example through an opt-out.
 
 Scores with and without a patient differ by that patient: 18 malignant cases before an opt-out and 17 after it are a
 diagnosis. Noisy scores need no such rule, because their ε covers a patient's absence.
@@ -23,14 +23,14 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class PartSize:
-    """The size of one part (training, validation or test) of a cohort.
+    """The size of one split (training, validation or test) of a job's cohort, and whether patients have opted out.
 
     Attributes:
-        patients: the number of the part's patients who have not left.
-        has_departures: whether a patient of this part has left.
-        missing: cases of all parts that are deleted, unusable or held back.
-        is_cohort_whole: whether no patient of any part has left or is missing.
-        cases: the cases of the patients who have not left.
+        patients: the number of the split's patients who have not opted out.
+        has_departures: whether a patient of this split has opted out since the job began.
+        missing: the number of cases in all splits that are deleted, unusable or held back.
+        is_cohort_whole: whether all splits still have all of their patients and cases.
+        cases: the number of the split's cases whose patients have not opted out.
     """
 
     patients: int
@@ -47,15 +47,16 @@ class PartSize:
 
 
 class Departures:
-    """Stores the size that each split had when its exact scores first left."""
+    """Stores each split's size when its exact scores are first sent, to notice later that patients have left."""
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "scored"
 
     def hide(self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize) -> None:
-        """Replace the scores in `leaving` by `WITHHELD` if the split's patients changed after its first scores left.
+        """Remove the scores from the outgoing message `leaving` if the split's patients changed since its first scores.
 
-        It decides by the trainer's message, because whether `minCases` has left any score can depend on a class.
+        A marker then shows the hub that scores were withheld. The decision rests on the trainer's original message,
+        `received`, because what `minCases` has left in `leaving` can depend on a patient's class.
         """
         if not size.is_cohort_whole and leaving.summaries.HasField("label_check"):
             leaving.summaries.ClearField("label_check")  # it describes the training patients too

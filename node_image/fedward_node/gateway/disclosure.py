@@ -127,13 +127,13 @@ class Allowance:
         is_masked: the hub can read only the sum of the sites' updates.
         has_test: the site tests the delivered model.
         most_metrics: the most metrics that leave in one evaluation.
-        has_moments: sums over patients leave with the metrics.
+        has_moments: the sums from which confidence intervals are computed leave with the metrics.
         has_gains: sums of the score differences to a model that the site trained alone leave with the test.
         most_classes: a classifier with more classes releases no histograms.
-        exports: the measures of the trainer's throughput that may leave.
+        exports: the measurements of the trainer's speed and hardware that may leave.
         noise: the guarantee of the scores, which then leave only as noisy sums; None if they are exact.
         has_scores: false if the policy requires noise that the job lacks.
-        subgroups: the columns of the job that the policy lists, with the job's values.
+        subgroups: the job's subgroup columns, such as sex, that the policy allows, each with the job's values.
         has_label_check: a code and means from the check of labels leave with the scores.
         has_crash_place: the type of an exception, and a file and a line of the job's code, leave with a failure.
     """

@@ -36,7 +36,10 @@ _MOST_THROUGHPUT = {
 
 
 def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
-    """Rebuild a hello without its plan, with the gateway's own release and the versions that both support."""
+    """Rebuild a trainer's first message for the hub, without its plan.
+
+    It names the gateway's own Fedward version, and the protocol versions that both trainer and gateway support.
+    """
     negotiate(SUPPORTED, message.versions)
     if not _SOFTWARE.fullmatch(message.software):
         raise RefusedError(Reason.MALFORMED, "the software's name is too long or has unusual characters")
@@ -107,7 +110,7 @@ def fetch(message: pb.FetchModelRequest) -> pb.FetchModelRequest:
 
 
 def header(message: pb.UpdateHeader, min_cases: int, most_metrics: int = MOST_METRICS) -> pb.UpdateHeader:
-    """Rebuild an update's header, without the release, which the gateway fills in."""
+    """Rebuild an update's header for the hub. The gateway adds the description of its privacy filters afterwards."""
     _check_digest(message.digest)
     _check_digest(message.model_digest)
     if message.nbytes == 0:

@@ -31,7 +31,7 @@ class StoredJob:
     receipts: list[Receipt] = field(default_factory=list)
 
     def erase(self, copies: Sequence[Copy], cause: Cause, append: Append, **facts: JsonValue) -> None:
-        """Erase `copies`, after writing an audit record that names no patient."""
+        """Erase the patient data in the files `copies`, after writing an audit record that names no patient."""
         about = {"job": f"{self.job.namespace}/{self.job.name}", "job_uid": self.job.uid, "dataset": self.dataset}
         append("erased", {**about, "cause": cause, "files": len(copies), **facts})
         for copy in copies:
@@ -53,7 +53,7 @@ class Holdings:
         return list(jobs.values())
 
     def of_patients(self, stored: StoredJob, selection: Selection) -> Iterator[Copy]:
-        """Yield a job's stored copies of the selected patients' data."""
+        """Yield each file of a job that holds data of the selected patients, with a function that erases that data."""
         yield from self._fingerprints(stored, selection.patients)
         for receipt in stored.receipts:
             table = self._models.path_of(receipt, CASES)
@@ -63,7 +63,7 @@ class Holdings:
                 yield from self._of_label_check(receipt)
 
     def older_than(self, stored: StoredJob, limit: datetime) -> Iterator[Copy]:
-        """Yield a job's stored copies of patient data that it has not used since `limit`."""
+        """Yield each file of a job with patient data unused since `limit`, with the function that erases that data."""
         uid = stored.job.uid
         if self._cohorts.record(uid) and self._cohorts.last_use(uid) < limit:
             yield from self._fingerprints(stored, {member.patient for member in self._cohorts.cohort(uid).members})
@@ -88,7 +88,10 @@ class Holdings:
 
 
 class Retention:
-    """Applies the policy's `retentionDays`. The gateway stores them, so that they also hold for deleted jobs."""
+    """Erases patient data after the policy's `retentionDays`.
+
+    The gateway stores that period itself, so that it also applies to jobs that have been deleted.
+    """
 
     def __init__(self, state: Path, append: Append) -> None:
         self._path = state / "retention.json"

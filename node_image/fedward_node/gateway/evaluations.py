@@ -122,7 +122,11 @@ def _of_enough_patients(sums: Mapping[str, Moments], names: Collection[str], min
 
 
 def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.MeanMetric:
-    """Return the mean to release: averaged over patients instead of cases where the two could expose a patient."""
+    """Return a metric's mean as it may be sent to the hub.
+
+    If `minCases` applies and some patients have several cases, it is averaged over patients instead of cases. The
+    difference between the two averages would describe just those patients.
+    """
     if moments is not None and min_cases > 1 and moments.cases > moments.patients:
         # The sum over cases minus that over patients would describe the few patients with several cases.
         return pb.MeanMetric(sum=moments.mean * mean.count, count=mean.count)
@@ -153,7 +157,10 @@ def _by_target(given: Mapping[str, Histogram], plan: Plan) -> Iterable[dict[str,
 
 
 def _protected(given: Mapping[str, Histogram], min_cases: int) -> dict[str, Histogram]:
-    """Merge small cells, and withhold the small classes of one target."""
+    """Protect the score histograms of one target's classes: merge bins with few patients, and withhold rare classes.
+
+    The next smallest class is withheld too if subtracting the others from the total would reveal a rare one.
+    """
     released = {name: protect(each, min_cases) for name, each in given.items()}
     positives = sum(each.positive.cases for each in given.values())
     are_exclusive = all(each.positive.cases + each.negative.cases == positives for each in given.values())

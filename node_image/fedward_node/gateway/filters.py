@@ -106,7 +106,7 @@ def _blocks(values: Values) -> Iterator[Values]:
 
 @dataclass(frozen=True, slots=True)
 class Guarantee:
-    """What a filter guarantees for its output: the privacy cost, and the δ at which to state its ε."""
+    """The differential-privacy guarantee of a filter's output: its privacy cost, and the δ at which to state its ε."""
 
     cost: Cost
     delta: float

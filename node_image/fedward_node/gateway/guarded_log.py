@@ -1,4 +1,4 @@
-"""The audit log of a running gateway. While it is closed, the gateway stays up and releases nothing."""
+"""The audit log of a running gateway. While it cannot be written, the gateway stays up but sends the hub nothing."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ class Paths:
 
     @property
     def lock(self) -> Path:
-        """The file that a command locks while it works on the log. Its time of modification is the last command's."""
+        """The file that a maintenance command locks while it works on the audit log.
+
+        Its modification time shows when such a command last ran.
+        """
         return self.state / "maintenance.lock"
 
     @property
@@ -46,7 +49,7 @@ class Paths:
         return Ledger(self.state / "ledger.db")
 
     def origin(self) -> dict[str, JsonValue]:
-        """Return the facts that identify the log's writer."""
+        """Return the fields that identify this gateway in the audit log."""
         certificate = CertificateFolder(self.tls).current()
         fingerprint = certificate.x509.fingerprint(hashes.SHA256()).hex()
         identity = certificate.identity

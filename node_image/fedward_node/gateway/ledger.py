@@ -1,4 +1,7 @@
-"""The privacy ledger, which adds up what the releases of each data set have cost."""
+"""The privacy ledger, which adds up the privacy loss (ε) of everything sent to the hub about each data set.
+
+A release is one update or one set of noisy scores that leaves the site. To charge it is to record its loss.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,10 @@ CREATE TABLE IF NOT EXISTS reported (
 _ANSWERS_SCHEMA = """
 CREATE TABLE IF NOT EXISTS answers (dataset TEXT PRIMARY KEY, total REAL NOT NULL, squares REAL NOT NULL) STRICT
 """
-"""Costs migrated from ledger version 1: the part of `pure` that is the ε of svt's values, and their sum of squares."""
+"""The table for costs of the sparse vector filter that were migrated from version 1 of the ledger.
+
+For each data set it has the sum of the ε spent on that filter's released values, and the sum of their squares.
+"""
 _SCORES_SCHEMA = """
 CREATE TABLE IF NOT EXISTS scores (
     dataset TEXT NOT NULL,
@@ -65,7 +71,7 @@ _LOCK_TIMEOUT_S = 30.0
 
 
 class Note(StrEnum):
-    """Facts that are stored in the ledger, so that a backup of it is never restored without them."""
+    """The names of values that are stored inside the ledger's file, so that a backup always restores them with it."""
 
     CHAIN = "chain"
     OPERATOR_KEY = "operator key"
@@ -187,7 +193,9 @@ class Ledger:
         cost: Cost | None,
         loss: tuple[float, float],
     ) -> tuple[float | None, float]:
-        """Do `charge` and `charge_reported` in one transaction: an update that one budget refuses spends neither.
+        """Record an update's privacy loss before it leaves, against both the budget for updates and that for patients.
+
+        This does `charge` and `charge_reported` in one transaction: if one budget refuses the update, neither is spent.
 
         Args:
             token: names job, data set and budgets.
@@ -234,7 +242,7 @@ class Ledger:
             return drawn
 
     def charge_sent(self, sent: Iterable[SentUpdate | SentScores]) -> None:
-        """Record what has left already, whatever the budgets are."""
+        """Record updates and scores that the audit log shows as already sent, even if they exceed a budget."""
         with self._transaction() as connection:
             for each in sent:
                 if isinstance(each, SentScores):
@@ -261,7 +269,7 @@ class Ledger:
             connection.execute("DELETE FROM answers WHERE dataset = ?", (dataset,))
 
     def note(self, name: Note) -> Any:
-        """Return a note's JSON value; None if there is none."""
+        """Return the JSON value that is stored in the ledger under `name`; None if there is none."""
         with self._transaction() as connection:
             row = connection.execute("SELECT value FROM notes WHERE name = ?", (name,)).fetchone()
         return json.loads(row[0]) if row else None
@@ -282,12 +290,12 @@ class Ledger:
             return _reported(connection, _Group(dataset, same_patients))[0]
 
     def reported_delta(self, dataset: str) -> float:
-        """Return the δ that belongs to `reported`."""
+        """Return a patient's δ over all jobs on a data set; `reported` returns the matching ε."""
         with self._transaction() as connection:
             return _reported(connection, _Group(dataset))[1]
 
     def has_unbounded_updates(self, dataset: str, same_patients: Sequence[str] = ()) -> bool:
-        """Return whether an update left without a patient's ε, so that `reported` is no bound."""
+        """Return whether any update was sent without a per-patient ε. If so, `reported` may understate the loss."""
         with self._transaction() as connection:
             return _has_unbounded_updates(connection, _Group(dataset, same_patients))
 
@@ -298,14 +306,14 @@ class Ledger:
             return [name for (name,) in connection.execute(query)]
 
     def updates(self) -> set[tuple[str, int, int, str]]:
-        """Return job, attempt, round and the digest that left, of every charged update."""
+        """Return (job uid, attempt, round, digest of the sent file) for every update in the ledger."""
         with self._transaction() as connection:
             ids = [name.rsplit("/", 4) for (name,) in connection.execute("SELECT id FROM release")]
         whole = (parts for parts in ids if len(parts) == 5)  # `charge` takes any id
         return {(job, int(attempt), int(number), released) for job, attempt, number, _, released in whole}
 
     def scores(self) -> set[tuple[str, bool, str]]:
-        """Return the plan, whether it is the test, and the model, of all charged noisy scores."""
+        """Return (plan digest, whether it is a test, model digest) for every set of noisy scores in the ledger."""
         with self._transaction() as connection:
             rows = connection.execute("SELECT plan, is_test, model FROM scores")
             return {(plan, bool(is_test), model) for plan, is_test, model in rows}
@@ -477,8 +485,9 @@ class _Series:
         self.delta = max(self.delta, delta)
 
     def is_restarted_by(self, epsilon: float) -> bool:
-        """Return whether `epsilon` is nearer to the first ε than to the highest: the accountant lost its history.
+        """Return whether a newly reported `epsilon` shows that the program's accountant has started again from zero.
 
-        A slight fall is no restart. It occurs when noise is calibrated again for a data set that has grown.
+        That is assumed if it is nearer to the first ε of the series than to the highest. A slight fall is no restart:
+        it occurs when noise is calibrated again for a data set that has grown.
         """
         return epsilon < (self.first + self.epsilon) / 2

@@ -56,10 +56,10 @@ def find_problems(paths: Paths) -> list[str]:
 
 
 def begin_chain(paths: Paths, digest: str, decision: Facts) -> Facts:
-    """Delete the log, and begin one whose first record names it. Return that record's facts.
+    """Replace an archived audit log by a new one whose first record identifies the old one; return that record's facts.
 
     Args:
-        paths: of a gateway that is paused.
+        paths: the folders of a gateway that is paused.
         digest: the `digest_log` of a copy that is stored elsewhere.
         decision: who does this, and why.
 
@@ -95,10 +95,12 @@ def begin_chain(paths: Paths, digest: str, decision: Facts) -> Facts:
 def settle(
     paths: Paths, copies: Sequence[Path], successors: Mapping[str, str | None], decision: Facts, *, accept_loss: bool
 ) -> Facts:
-    """Charge what the log and its copies record and the ledger lacks, and let the gateway go on.
+    """Bring the privacy ledger up to date after a restore, so that the gateway may send results again.
+
+    Every update and score that the audit log or its copies record as sent is added to the ledger if it is missing.
 
     Args:
-        paths: of a gateway that is paused.
+        paths: the folders of a gateway that is paused.
         copies: folders with exports and archives of the site's log.
         successors: the new name of each data set that has left the policy; None if its patients are offered no more.
         decision: who does this, and why.
@@ -185,7 +187,10 @@ def _find_continuation(log: Path, copies: Sequence[Path]) -> Path | None:
 
 
 def _find_gap(log: Path, known: str | None, copies: Sequence[Path]) -> str | None:
-    """Return which records are missing between the chain that the ledger knows and this log; None if none are."""
+    """Explain which audit records are missing between the log that the ledger was used with and `log`; or None.
+
+    `known` identifies the ledger's log, and `copies` are the folders of the archived logs that could lie in between.
+    """
     archives = {digest_log(copy): copy for copy in copies}
     genesis = read_genesis(log)
     if genesis is None:

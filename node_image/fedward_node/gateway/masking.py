@@ -45,7 +45,10 @@ _NONCE = bytes(12)  # each key encrypts one message
 
 
 class _Round(BaseModel):
-    """A round's secrets, and each step with its answer; in a file until the next round."""
+    """This site's secrets for one round of secure aggregation, and the hub's messages with the site's answers.
+
+    They are kept in a file until the next round.
+    """
 
     model_config = ConfigDict(ser_json_bytes="hex", val_json_bytes="hex")
 
@@ -57,7 +60,7 @@ class _Round(BaseModel):
     posts: dict[int, bytes] = {}
 
     def received(self, step: int) -> Mapping[str, bytes]:
-        """Return the sites' posts that the hub sent with a step, by site."""
+        """Return the sites' messages that the hub forwarded in one step of secure aggregation, by site."""
         return pb.MaskingStep.FromString(self.steps[step]).posts
 
 
@@ -133,7 +136,10 @@ class Masking:
         return pb.MaskingPost(round=step.round, step=step.step, data=state.posts[step.step])
 
     async def wait(self, token: JobToken, round_number: int) -> None:
-        """Wait until the round's masks are agreed; the hub calls the trainer off if the round starts without it."""
+        """Wait until the sites have agreed on the round's masks.
+
+        There is no timeout: if the round starts without this site, the hub cancels the trainer's task.
+        """
         path = self._path(token, round_number)
         async with self._changed:
             await self._changed.wait_for(lambda: path.exists() and Step.MASK in _read(path).steps)
@@ -171,9 +177,10 @@ class Masking:
                 rmtree(folder, ignore_errors=True)
 
     def _record_sum(self, job: str, round_number: int, sites: list[str]) -> None:
-        """Record whose updates are unmasked; trainers repeat them, so two sums of a round would reveal the difference.
+        """Record the sites whose summed updates are unmasked in a round, and refuse other sites for the same round.
 
-        The file stays for good, because the hub could resume the job at any time.
+        Trainers resend the same updates, so the difference of two such sums would reveal single updates. The file is
+        never deleted, because the hub could resume the job at any time.
         """
         path, found = self._folder / f"{_folder_name(job)}.json", [round_number, sites]
         before = json.loads(path.read_bytes() if path.exists() else "[0, []]")
@@ -187,7 +194,10 @@ class Masking:
 
 
 def _check_shared_noise(token: JobToken, plan: Plan, step: pb.MaskingStep) -> None:
-    """Take no step of a round in which a site's part of the shared noise could be changed before it is added up."""
+    """Refuse secure aggregation if filters or rounding could remove this site's share of the privacy noise.
+
+    This concerns only jobs in which each site adds a part of the noise, and the guarantee holds for the sum.
+    """
     if shared_noise.settings_of(plan) is None:
         return
     problems = list(shared_noise.conflicts(plan))
@@ -212,7 +222,7 @@ def _read(path: Path, missing: Reason = Reason.ROUND_CLOSED) -> _Round:
 
 @contextmanager
 def _naming(site: str) -> Iterator[None]:
-    """Add the name of the site that sent wrong data to the error."""
+    """Turn any error in the `with` block into a ValueError that names `site` as the sender of wrong data."""
     try:
         yield
     except Exception as error:  # parsers of certificates raise many kinds

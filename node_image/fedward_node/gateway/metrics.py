@@ -180,7 +180,10 @@ class Metrics:
             _show(self._budget, token.dataset, unit, budget.epsilon if budget else None)
 
     def show_spent(self, dataset: str, epsilon: float | None, patient_epsilon: float | None) -> None:
-        """Show the privacy loss of a data set; None if an update has left without such a guarantee."""
+        """Export the ε that a data set has spent for whole updates (`epsilon`) and for single patients.
+
+        None means that an update was sent without that kind of guarantee, so the loss has no bound.
+        """
         for unit, spent in (("update", epsilon), ("patient", patient_epsilon)):
             _show(self._spent, dataset, unit, spent)
             self._unbounded.labels(dataset, unit).set(spent is None)

@@ -44,7 +44,9 @@ def adopt_expiries(plans: Path) -> None:
 
 
 def adopt_release(description: Path, header: pb.UpdateHeader, filters: Sequence[Filter], encoding: Encoding) -> None:
-    """Rename the files of an update that was filtered already: with new noise it would be charged a second time.
+    """Rename the files of a filtered update that a gateway of the first release stored, so that it is found again.
+
+    Filtering it again would draw new noise, and spend the privacy budget a second time.
 
     Args:
         description: where the update's description belongs now.

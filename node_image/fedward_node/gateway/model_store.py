@@ -20,7 +20,10 @@ ABANDONED_AFTER = timedelta(hours=1)
 
 
 class ModelStore:
-    """The delivered models, in a folder for each job. A file is valid once the job's receipt lists it."""
+    """The models that completed jobs have delivered to this site, in a folder for each job.
+
+    Each folder has a receipt: a record of the job and its files. A file is valid once the receipt lists it.
+    """
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -69,7 +72,7 @@ class ModelStore:
         return self._folder(receipt) / name
 
     def rewrite(self, receipt: Receipt, name: str, content: bytes) -> None:
-        """Replace one of a job's files, or delete it if the content is empty, and keep the receipt true."""
+        """Replace one of a job's stored files, or delete it if `content` is empty, and update the list of its files."""
         receipt = self.find(receipt.plan_digest) or receipt
         path = self.path_of(receipt, name)
         # The receipt first, so that an interrupted call leaves the old file, which the next erasure finds again.

@@ -47,9 +47,10 @@ _log = logging.getLogger(__name__)
 
 
 def take_cases(received: Report, allowance: Allowance) -> pb.SingleCases | None:
-    """Remove exact scores from a trainer's message unless they may leave; return the cases to add noise to, if any.
+    """Strip the exact scores from a trainer's message if the job or the policy allows only noisy ones.
 
-    Call it before any check of the message: a refusal that depends on a score would reveal it.
+    Return the scores of single cases from which noisy sums are computed; None if there are none to compute. Call it
+    before any check of the message: a refusal that depends on a score would reveal it.
     """
     if allowance.has_scores and allowance.noise is None:
         return None
@@ -144,7 +145,7 @@ def _with_noise(contributions: Floats, deviation: float, random: Random) -> Nois
 
 
 class NoisyReleases:
-    """Draws the noise of each model's scores once. A repeated evaluation gets the same numbers, even of other data."""
+    """Adds noise to each model's scores once. Evaluating the model again gives the same numbers, even on other data."""
 
     def __init__(self, state: Path, metrics: Metrics) -> None:
         self._ledger = Ledger(state / "ledger.db")

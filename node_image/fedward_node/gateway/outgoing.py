@@ -83,7 +83,7 @@ class Outgoing:
         self._progress_limit = _ProgressLimit()
 
     def follow(self, instruction: pb.HubMessage) -> None:
-        """Note what the hub requests; a trainer can answer only that."""
+        """Remember the round and the evaluation that the hub has requested. The trainer may answer only those."""
         match instruction.WhichOneof("body"):
             case "train":
                 self._round = instruction.train.round
@@ -194,7 +194,10 @@ class Outgoing:
         return pb.SiteMessage(failure=failure)
 
     def _crash_place(self, received: pb.Refusal) -> CrashPlace | None:
-        """Return the place of a crash if it may leave. The failure leaves in any case, or the hub would wait."""
+        """Return the file and line at which the trainer's program crashed, if the hub may receive them; otherwise None.
+
+        The failure itself is reported in any case, or the hub would keep waiting.
+        """
         place = rpc.crash_place(received, self._plan.model) if self._allowance.has_crash_place else None
         if place is None or self._quota is None:
             return None

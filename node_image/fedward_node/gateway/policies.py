@@ -18,10 +18,11 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 class Policies:
-    """The policy that the operator has sent last, and the order in which data sets entered it.
+    """Stores the site's latest policy, and the order in which data sets were added to it.
 
-    A budget belongs to a data set's name. If a name leaves the policy after it has spent something, any data set that
-    came later may be the same one. Nothing leaves these under a budget until a person has said whether it is.
+    A privacy budget belongs to a data set's name. If a name is removed after it has spent some budget, any data set
+    that was added later may be the same one, renamed. Jobs under a budget cannot use these later data sets until an
+    administrator has stated whether that is so.
     """
 
     def __init__(self, state: Path) -> None:
@@ -29,7 +30,7 @@ class Policies:
         self._ledger = Ledger(state / "ledger.db")
 
     def last(self) -> dict[str, Any] | None:
-        """Return the facts of the last record `policy`."""
+        """Return the policy as it was last written to the audit log; None if it never was."""
         return json.loads(self._path.read_text()) if self._path.exists() else None
 
     def record(self, facts: Mapping[str, JsonValue], append: Append) -> None:
@@ -49,7 +50,10 @@ class Policies:
         return None if facts is None else _datasets(facts)
 
     def removed(self) -> dict[str, list[str]]:
-        """Return the unsettled names that have left the policy, each with the data sets that it may now be."""
+        """Map each removed data set that has spent privacy budget to the later data sets that may be it, renamed.
+
+        A data set is no longer listed once `settle` has been called for it.
+        """
         offered, order = self.offered(), self._order()
         if offered is None or order.keys() <= offered:
             return {}
@@ -71,11 +75,14 @@ class Policies:
                 raise RefusedError(Reason.AUDIT_FAILED, explain_removal(name, others))
 
     def remember(self, names: Iterable[str]) -> None:
-        """Note data sets of a lost ledger as older than all that the policy has."""
+        """Register data sets that a lost ledger had as added before all current ones, which may be their new names."""
         self._ledger.set_note(Note.DATASETS, dict.fromkeys(names, 0) | self._order())
 
     def settle(self, name: str, successor: str | None) -> None:
-        """Move what a removed data set has spent to its new name. Without one, its patients are offered no more."""
+        """Resolve a data set's removal from the policy: add its spent privacy budget to its new name, `successor`.
+
+        A `successor` of None states that the site no longer offers these patients under any name.
+        """
         if successor is not None:
             self._ledger.rename(name, successor)
         self._ledger.set_note(Note.DATASETS, {each: place for each, place in self._order().items() if each != name})

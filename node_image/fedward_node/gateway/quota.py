@@ -1,4 +1,4 @@
-"""Limit the updates and validations of a job to the numbers that its plan shows, and its places of crashes."""
+"""Limit how many updates, validations and crash locations a job can send to the hub."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ def planned_validations(plan: Plan) -> int:
 
 
 class Quota:
-    """Counts the models that a site has trained and validated for each plan. Sending again costs nothing.
+    """Counts the updates and validations that a site has sent for each plan. Resending one does not count again.
 
-    The hub chooses the numbers of the rounds, so these alone would limit nothing. The files stay for good, because the
+    Checking round numbers would limit nothing, because the hub chooses them. The counts are never deleted, because the
     hub could resume a job at any time.
     """
 
@@ -63,7 +63,10 @@ class Quota:
         return self._take(token, "validations", f"0 {model_digest.hex()}", _allowed(token, planned_validations(plan)))
 
     def take_crash_place(self, token: JobToken) -> bool:
-        """Count the place of a crash, and return whether it may leave. A repeat is a signal too, so it counts."""
+        """Count one report of the file and line of a crash, and return whether the job may still send it to the hub.
+
+        Repeating the same location counts too, because a program could encode data in the repetitions.
+        """
         path = self._folder / f"{token.plan_digest}.crashes"
         sent = path.read_text() if path.exists() else ""
         if len(sent) >= MOST_REPORTS:

@@ -45,7 +45,11 @@ class IncomingUpdate:
                 yield pack_chunk(max(offset, start), rest, compression)
 
     async def receive(self, context: SubmitContext, start: int = 0) -> AsyncGenerator[tuple[int, bytes]]:
-        """Yield (offset, data) from the last checkpoint up to `start`; the final chunk only if the digest matches."""
+        """Receive the update from the trainer, and yield each chunk as (offset, data).
+
+        The upload resumes at the latest offset, not after `start`, for which the digest's state is stored. The final
+        chunk is yielded only if the digest of the whole update matches.
+        """
         while self._checkpoints and self._checkpoints[-1][0] > start:
             self._checkpoints.pop()
         offset, sha256 = self._checkpoints[-1] if self._checkpoints else (0, hashlib.sha256())

@@ -21,7 +21,11 @@ from fedward_protocol.stripped_copies import digests_of_copies
 
 
 def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
-    """Return how jobs have used a patient, the digests of stripped models, and the ids of the cohorts' keys."""
+    """Return the jobs and splits that have used a patient, and the jobs that continued a model trained on them.
+
+    The result also has the digests of the site's stripped copies of models, and the ids of the keys from which the
+    cohorts' pseudonyms were derived.
+    """
     store = CohortStore(state)
     records = store.records()
     uses = list(store.uses({pseudonym}))

@@ -103,7 +103,7 @@ def check_training_size(token: JobToken, cases: int, cohorts: Cohorts | None) ->
 
 
 class Plans:
-    """The plans that trainers have presented, in a folder. An update after a restart needs no new hello.
+    """Stores the plans that trainers have sent, so that a restarted gateway can accept updates without a new session.
 
     A file's modification time is when the last token for its plan expires.
     """

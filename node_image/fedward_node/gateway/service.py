@@ -210,7 +210,7 @@ class Gateway:
             await context.write(reply)
 
     async def keep_file(self, parts: AsyncIterator[pb.OwnFilePart], context: KeepContext) -> pb.KeepFileReply:
-        """Store a trainer's own file with its job's model. The hub takes no part in this."""
+        """Store a trainer's file, such as local layers or scores, beside the delivered model. It stays at the site."""
         async with self._authorized(context, "KeepFile") as token:
             await self._deliveries.keep_file(token, parts)
         return pb.KeepFileReply()

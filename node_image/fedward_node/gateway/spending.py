@@ -17,10 +17,11 @@ _BY_DATASET = TypeAdapter(dict[str, Budgets])
 
 
 class Spending:
-    """Shows the ledger at each scrape, under the budgets of each data set's latest job token.
+    """Exports each data set's spent ε and its budgets to Prometheus, reading the ledger at each scrape.
 
-    The ledger has neither a budget's δ nor the data sets that share it. So these are stored, and a restart changes no
-    ε. Nothing is enforced by that file, so it is no error if it is lost or cannot be written.
+    Computing the ε needs the budget's δ and the data sets that share the budget, which only job tokens carry. Those of
+    the latest token are stored in a file, so that the metrics stay the same after a restart. The file enforces nothing,
+    so it is no error if it is lost or cannot be written.
     """
 
     def __init__(self, state: Path, metrics: Metrics) -> None:

@@ -32,7 +32,10 @@ _log = logging.getLogger(__name__)
 
 
 class ExactSubgroups:
-    """Releases only one version of a plan's exact subgroup scores: two could differ by one patient's corrected row."""
+    """Adds exact subgroup scores to a test, unless different ones were already sent for the same plan.
+
+    If one patient's subgroup was corrected in between, the difference of two versions would reveal that patient.
+    """
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "subgroups"
@@ -58,7 +61,10 @@ class ExactSubgroups:
 
 
 def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> Iterator[SubgroupSums]:
-    """Yield the subgroup sums of the scores whose site totals leave. Subgroups would add up to a withheld total."""
+    """Yield the sums of scores for each subgroup that may be sent to the hub.
+
+    A score whose total for the whole site is withheld gets no subgroups, because they would add up to that total.
+    """
     groups = list(cases.subgroups(allowance.subgroups))
     scored = scored_classes(plan.data.targets or ())
     for target in sorted({each.target for each in scored}):
@@ -72,10 +78,11 @@ def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> 
 
 
 def _sums_through_regions(cases: Cases, metrics: Sequence[str], leaving: Container[str]) -> list[Floats]:
-    """Return the cases' weights in each sum of case scores that the hub can derive from the totals of regions.
+    """Return the weighted sums of case scores that the hub can derive from the site's totals for single regions.
 
-    A case's score is the mean over the regions that it has. The totals of some regions thus add up to a sum of such
-    scores, if their cases have no other region.
+    Each is given as one weight for each case. `metrics` are the regions' metrics, and `leaving` those that are sent. A
+    case's overall score is the mean over the regions that it has. So the totals of some regions add up to a weighted
+    sum of overall scores, if their cases have no other region.
     """
     is_scored = {name: np.isfinite(cases.column(cases.message.metrics, name)) for name in metrics}
     families: list[tuple[set[str], Floats]] = []

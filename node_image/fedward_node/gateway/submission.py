@@ -173,7 +173,11 @@ class Submissions:
         return await self._submit_unchanged(submission)
 
     async def _withheld(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> tuple[Filter, ...]:
-        """Return a filter that excludes the scan profile if the model has room for the covariance of version 0.5."""
+        """Return a filter that zeroes the tensor `scan_profile` if it is large enough to hold a covariance; or none.
+
+        That tensor describes the site's training scans. Trainers of version 0.5 put a covariance into it, which must
+        not leave the site.
+        """
         if plan.training.prediction_checks and (await self._layout(header, plan, channel)).has_room_for_covariance:
             return (Exclude(name="exclude", tensors=(SCAN_PROFILE,)),)
         return ()
@@ -322,7 +326,7 @@ class Submissions:
         _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": release.filters})
 
     def forget(self, job: str) -> None:
-        """Delete all releases of a job, and its masks, which must not be used again."""
+        """Delete a job's stored filtered updates, and its secure-aggregation masks, which must not be used again."""
         self._masking.forget(job)
         rmtree(self._job_folder(job), ignore_errors=True)
 
@@ -437,7 +441,10 @@ class Submissions:
 
 
 def _noise_facts(plan: Plan) -> dict[str, float]:
-    """Return the audit facts of shared noise: the assumed colluding sites, and the job's ε from this site's noise."""
+    """Return the audit fields of a job in which each site adds a share of the privacy noise; empty for other jobs.
+
+    They are the number of sites that are assumed to collude, and the job's ε from this site's noise alone.
+    """
     shared = shared_noise.settings_of(plan)
     if shared is None:
         return {}

@@ -1,4 +1,4 @@
-"""The terms under which a job's results leave, for the audit log, which does not contain the plan."""
+"""Summarise a job's limits and privacy settings for the audit log, which does not contain the plan."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fedward_protocol.privacy.loss import training_loss
 
 
 def terms_of(token: JobToken, plan: Plan) -> dict[str, JsonValue]:
-    """Return what `fedward audit export` needs beyond the records of updates and scores."""
+    """Return a job's limits, quorum and privacy settings as audit fields, which `fedward audit export` reads."""
     trains = not plan.is_external(token.site)
     loss = training_loss(plan) if trains else None
     return {

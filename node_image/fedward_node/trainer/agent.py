@@ -54,7 +54,10 @@ REPORT_FAILURE_S = 60.0
 _CLOSING_S = 60.0
 """How long a hub may take after a round's deadline and grace period to send its next instruction."""
 _SLOWER_FOR_TASKS = 30
-"""The longest pause before repeating a task, as a multiple of that between calls: a task restarts the program."""
+"""How many times longer the longest pause before repeating a task is than that before repeating a call.
+
+Repeating a task costs more, because it restarts the training program.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -107,7 +110,7 @@ async def take_part(assignment: Assignment, program: ProgramProcess, backoff: Ba
 
 
 class Agent:
-    """One site's part in one attempt of a job."""
+    """Runs this site's side of one attempt of a job: follows the hub's instructions and drives the program."""
 
     def __init__(
         self,
@@ -233,7 +236,10 @@ class Agent:
             await _cancel(work, receiving)
 
     async def _finish(self, finish: pb.Finish) -> None:
-        """Hand over the site's own files while the session is open, which keeps the hub from removing this pod."""
+        """Send the site's local layers and scores for the delivered model to the gateway, which stores them.
+
+        This happens while the session is still open, which keeps the hub from removing this pod.
+        """
         await asyncio.to_thread(delete_lasting_cases)
         if self._cohort is not None:
             await self._cohort.finish()
@@ -456,7 +462,10 @@ async def _cancel(*tasks: asyncio.Task[Any] | None) -> None:
 
 
 def encode_difference(path: Path, trained: Path, model: Path, encoding: Encoding, *, packs: bool = False) -> FileDigest:
-    """Write the difference of two safetensors files as an update. Kept for programs of 0.2."""
+    """Write the weights in the file `trained` minus those in `model` to `path`, encoded as an update.
+
+    Fedward itself no longer calls this; programs written for release 0.2 may.
+    """
     after, before = TensorFile(trained), TensorFile(model)
     with refusing_when_full(), replacing(path) as file:
         return write_update(file, Difference(after, before), before.layout, encoding, packs=packs)

@@ -51,9 +51,10 @@ class Selected:
 
 
 def plan_without_federation(plan: Plan) -> Plan:
-    """Return the plan for training alone: without proximal term, differential privacy and local tensors.
+    """Return the plan for training at one site alone: without proximal term, differential privacy and local tensors.
 
-    No server shortens the steps here, so updates keep their own size, and the site follows the server's schedule.
+    There is no aggregator to scale the updates. So they are not rescaled to a fixed size, and a constant learning rate
+    follows the schedule that the aggregator would have applied.
     """
     optimizer = plan.training.optimizer
     rule = plan.aggregation

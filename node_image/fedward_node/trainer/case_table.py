@@ -37,7 +37,7 @@ def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation, finding
 
 
 def _with_findings(rows: list[dict[str, Any]], findings: Sequence[Finding]) -> list[dict[str, Any]]:
-    """Return a row for each finding, with the delivered model's scores if it has any, and then the other rows."""
+    """Merge the label check's findings into the table of cases: first the cases with a finding, then all others."""
     scored = {(row["case"], row["split"]): row for row in rows}
     checked = [each.model_dump(exclude={"pictures"}) | scored.pop((each.case, each.split), {}) for each in findings]
     return [*checked, *scored.values()]

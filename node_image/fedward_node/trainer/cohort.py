@@ -33,7 +33,10 @@ _log = logging.getLogger(__name__)
 
 
 class CohortKeeper:
-    """The cohort of one trainer. At a site of version 0.2 it lasts only as long as the trainer's state folder.
+    """Keeps the job's cohort, its fixed list of cases and splits, in step between gateway and training program.
+
+    If the site provides no key for pseudonyms, as in version 0.2, the cohort is stored only in the trainer's state
+    folder.
 
     Args:
         data: the data set's folder.
@@ -99,7 +102,10 @@ class CohortKeeper:
         self._reported = found
 
     async def finish(self) -> None:
-        """Erase all scores of single cases if somebody opted out after the last task: only the program can tell who."""
+        """At the job's end, erase all scores of single cases if the opt-out lists have changed since the last task.
+
+        All are erased because only the training program could determine which patients the new opt-outs mean.
+        """
         with suppress(RefusedError):
             if not await self.has_new_opt_outs():
                 return

@@ -19,7 +19,10 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 
 def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
-    """Yield the scores and pictures of the selected patients. They can be erased while the program waits for a task."""
+    """Yield the files with scores and pictures of the selected patients, each with the function that erases these.
+
+    They can be erased while the training program waits for a task.
+    """
     for path in sorted([*state.glob("scores/*/*"), *state.glob("**/program/scores.json")]):
         yield from _in_scores(path, selection)
     table = state / CASES
@@ -40,9 +43,9 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
 
 
 def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
-    """Yield all copies of the selected patients' data in the state folder of a stopped trainer.
+    """Yield every file with data of the selected patients in a stopped trainer's state folder, ready to be erased.
 
-    These include the cached features, which a running program renews itself.
+    Unlike `copies_of_results`, this includes cached features and the fingerprints of scans in the cohort.
     """
     yield from copies_of_results(state, selection)
     if selection.patients:
@@ -85,7 +88,7 @@ def _has_scores(checkpoint: Path) -> bool:
 
 
 def _in_update(path: Path) -> Iterator[Copy]:
-    """Yield the validation scores in a stored update's header as a copy that can be erased.
+    """Yield the file with a stored update's header if it has validation scores, with a function that removes them.
 
     The update itself stays, because training its round again would spend privacy a second time.
     """

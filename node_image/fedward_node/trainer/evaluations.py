@@ -94,7 +94,7 @@ class Evaluations:
         write_file(self._tests / f"{evaluation.model_digest.hex()}.pb", evaluation.SerializeToString())
 
     def at_thresholds(self, validation: pb.Evaluation | None, thresholds: Mapping[str, float]) -> pb.Evaluation | None:
-        """Return a validation with the accuracy at the thresholds that were chosen after it. It stays at the site."""
+        """Recompute a classifier's validation accuracy at the final decision thresholds. It stays at the site."""
         scores = self.scores(validation.model_digest, "validation") if validation is not None else None
         if validation is None or scores is None:
             return validation

@@ -1,4 +1,4 @@
-"""Give the gateway the site's own files for the delivered model: the trainer's state is deleted with its job."""
+"""Send the site's local layers and scores to the gateway, because the trainer's state is deleted with its job."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ _log = logging.getLogger(__name__)
 
 
 class Handover:
-    """Sends the files that a gateway's `Finish` requests. A failure is logged, because the job has completed anyway.
+    """Sends the gateway the files that it requests at a job's end, to be stored with the delivered model.
+
+    A failure is only logged, because the job has completed anyway.
 
     Args:
         state: the trainer's state folder; the program's own is `program` in it.

@@ -30,7 +30,11 @@ _OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
 
 
 def write_report(data: Path, layout: str, out: Path) -> Inspection:
-    """Inspect a data set, and write as much of the report as the environment requests."""
+    """Inspect the data set in the folder `data`, and write the report for the site's operator to `out`.
+
+    The operator's environment variables decide whether the report also covers opt-outs and statistics. A report that is
+    too long for one termination message continues in numbered files in a folder that they name.
+    """
     if MIN_CASES_VARIABLE not in os.environ:
         found = inspect(data, layout)
         out.write_text(found.write())

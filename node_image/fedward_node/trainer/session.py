@@ -260,7 +260,7 @@ FAULTS = frozenset(
         Reason.FILTER_FAILED,
     }
 )
-"""The refusals after which the hub still waits for the site's result."""
+"""The reasons for refusing a faulty update or evaluation, after which the hub still waits for the site's result."""
 _SKIP_ROUND = FAULTS | {
     Reason.WRONG_ROUND,
     Reason.ROUND_CLOSED,

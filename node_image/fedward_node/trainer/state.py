@@ -60,7 +60,7 @@ class State:
             file.unlink(missing_ok=True)
 
     def tidy(self, round_number: int, model_digest: bytes = b"") -> None:
-        """Delete updates of earlier rounds, and all other models if one is named."""
+        """Delete the updates of rounds before `round_number` and, if `model_digest` is given, all other models."""
         for path in (self._folder / "models").iterdir():
             if not path.name.startswith(model_digest.hex()):
                 path.unlink()

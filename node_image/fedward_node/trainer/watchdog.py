@@ -16,10 +16,10 @@ def least_silence_s(deadline_s: float) -> float:
 
 
 class Watchdog:
-    """Decides how long a training program may be silent during a task before it counts as hanging.
+    """Decides how long a training program may go without a progress report before it counts as hanging.
 
-    A silence is suspicious only where the program has shown how long it takes: between training steps, and anywhere in
-    a kind of task that it has completed with reports. Each alarm raises the limit, in case it was a false one.
+    A limit applies only where earlier timings show what is normal: between training steps, and throughout a kind of
+    task that the program has completed before with progress reports. Each alarm raises the limit, in case it was false.
 
     Args:
         least_s: silence that is always allowed.

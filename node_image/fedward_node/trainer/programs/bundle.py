@@ -227,7 +227,7 @@ class Bundle:
             raise self._explained(error, has_data=True) from error
 
     def _preparations(self) -> list[str]:
-        """Return the keys of the statements that the bundle runs before it starts its trainer."""
+        """Return the configuration keys of the statements that the bundle runs before it starts its trainer."""
         keys = []
         for name, statements in self.config.get().items():
             if isinstance(statements, list) and (name == "initialize" or ".run()" in str(statements)):
@@ -264,7 +264,7 @@ class Bundle:
         return as_one(networks)
 
     def _link_case_lists(self, data: Path) -> None:
-        """Link lists of cases, which bundles expect in their own folder, to the files beside the site's data."""
+        """Link files that list cases, such as a datalist JSON, from the site's data into the bundle's folder."""
         for name in _CASE_LIST.findall("".join(path.read_text("utf-8") for path in self._configs.values())):
             wanted = self.folder / name.lstrip("./")
             if wanted.exists() or name in self._missing:

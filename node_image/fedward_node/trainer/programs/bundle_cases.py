@@ -1,4 +1,4 @@
-"""Apply a hospital's declarations and the job's cohort to the lists of cases in a MONAI bundle."""
+"""Make a MONAI bundle use only the cases that the hospital allows, in the splits that are fixed for the job."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ _log = logging.getLogger(__name__)
 
 
 class CaseLists:
-    """The argument `data` of the data sets that a bundle's engines load.
+    """The lists of training and validation cases in a bundle's configuration: the `data` argument of its data sets.
 
-    Creating it moves each list to a key of its own, so that it can be replaced before a data set reads any scan.
+    The constructor moves both lists to configuration keys of their own, so that they can be replaced before a data set
+    reads any scan.
 
     Args:
         config: a configuration of which nothing has been built yet.
@@ -49,7 +50,7 @@ class CaseLists:
             config.update({_FOUND + part: config[key], _USED + part: f"@{_FOUND}{part}", key: f"@{_USED}{part}"})
 
     def are_used_by(self, key: str) -> bool:
-        """Return whether evaluating a key would evaluate one of the lists."""
+        """Return whether the configuration entry `key` refers, even indirectly, to the training or validation cases."""
         seen = set()
         pending = {key}
         while pending:
@@ -58,7 +59,7 @@ class CaseLists:
         return any(each.startswith(_USED) for each in seen)
 
     def follow_declarations(self, job: Job) -> None:
-        """Give the data sets only the cases that they may use.
+        """Replace the bundle's lists of cases by ones that respect the hospital's splits, exclusions and opt-outs.
 
         Raises:
             RefusedError: an opt-out cannot be enforced, or no case is left.
@@ -87,7 +88,9 @@ class CaseLists:
             self._config.ref_resolver.resolved_content[_USED + part] = used[part]
 
     def check_engines(self, engines: Iterable[Any], job: Job) -> None:
-        """Look for held-out cases in the engines' data sets, if their lists could not be changed beforehand.
+        """Refuse a bundle whose data loaders contain cases that the hospital has excluded or reserved for tests.
+
+        This check is needed only if `follow_declarations` could not replace the bundle's lists of cases.
 
         Raises:
             RefusedError: DATASET_UNREADABLE if a data set has a case that the hospital holds out.
@@ -117,7 +120,10 @@ def _cases_in(dataset: Any) -> list[Any]:
 
 
 def _without_repeats(cases: list[Any], proposed: list[Part], parts: list[Part]) -> list[Part]:
-    """Use a case only once if the bundle lists it for both training and validation."""
+    """Return the splits `parts`, with "unused" for each validation case that the bundle also lists for training.
+
+    `proposed` has the split in which the bundle lists each case.
+    """
     training = set(map(repr, by_part(cases, proposed).training))
     triples = zip(cases, proposed, parts, strict=True)
     return ["unused" if own == "validation" and repr(case) in training else part for case, own, part in triples]

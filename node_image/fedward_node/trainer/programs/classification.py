@@ -176,7 +176,10 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
 
 
 def _counted_for_training(cases: Split[Example[Any]]) -> list[Example[Any]]:
-    """Return the training cases, and those without a class of the job, which add nothing to a gradient."""
+    """Return the cases that count as training cases, including those that have none of the job's classes.
+
+    The latter add nothing to a gradient. They count so that the reported number reveals no diagnosis.
+    """
     return [*cases.training, *cases.unclassified[TRAINING]]
 
 

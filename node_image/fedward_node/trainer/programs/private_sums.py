@@ -31,7 +31,9 @@ class PrivateSums:
         self.noise_multiplier = math.sqrt(plan.rounds.count) / job_mu(plan)
 
     def noisy_mean(self, total: Floats, bound: float, patients: int, largest_weight: float) -> Floats:
-        """Return the mean over patients with noise, given their sum, to which none adds more than the length `bound`.
+        """Add Gaussian noise to `total`, a sum over patients, and divide it by the number of `patients`.
+
+        `bound` is the largest L2 norm that one patient can contribute to the sum.
 
         Raises:
             RefusedError: TRAINING_FAILED if this site's part of shared noise would not reach the hub's sum.

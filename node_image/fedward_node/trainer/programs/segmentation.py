@@ -152,7 +152,10 @@ def _report(task: fedward.Task, checkpoint: Checkpoint, private: DpSgd | None) -
 
 
 def _cast_votes(network: torch.nn.Module, plan: Plan, votes: list[float] | None) -> None:
-    """Put the site's votes on post-processing into the model. Without an evaluation, those received stay."""
+    """Write the site's votes on keeping only each region's largest component into the network's buffer for them.
+
+    If `votes` is None, because the round had no evaluation, the buffer keeps the values of the global model.
+    """
     if votes and plan.model.may_change(LARGEST_COMPONENT_VOTES):
         network.get_buffer(LARGEST_COMPONENT_VOTES).copy_(torch.tensor(votes))
 
