@@ -35,7 +35,10 @@ DECLINER = "fedward.io/declined-by"
 DECLINE_REASON = "fedward.io/decline-reason"
 """The annotation with the reason why a person declined a SiteJob. The hub receives it, but not the person's name."""
 DECLINED_BEFORE = "fedward.io/declined-before"
-"""On a hospital's SiteJob: the hub's copy was declined when this one was created, as after a restore of the site."""
+"""An annotation of a hospital's SiteJob: the hub's SiteJob was already declined when this copy of it was created.
+
+That happens when the site is restored from a backup.
+"""
 LABEL_INITIAL_JOB = "fedward.io/initial-job"
 """On SiteJobs: the job whose model this one continues. Sites of 0.2 could not store it in the spec."""
 
@@ -121,7 +124,7 @@ SIGNER = "fedward.io/site"
 """Signer name of a site's CertificateSigningRequests."""
 
 INVITATION = "fedward-invitation"
-"""ServiceAccount of an invitation; its tokens end with it."""
+"""The ServiceAccount with which an invited site joins. Deleting it invalidates the invitation's tokens."""
 
 MEMBER = "fedward-site"
 """ServiceAccount of a site that has joined, until it is revoked."""
@@ -134,6 +137,6 @@ def certificate_request(site: str) -> str:
 
 
 def speaker(user: str) -> tuple[str, str] | None:
-    """Return site and account of a user at the hub's API server; None if it is not a site."""
+    """Parse a user name at the hub's API server into the site's name and its ServiceAccount; None for other users."""
     match = _USER.fullmatch(user)
     return (match["site"], match["account"]) if match else None

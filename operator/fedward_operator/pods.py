@@ -25,7 +25,7 @@ _OVERDUE = timedelta(seconds=30)
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A reason for a condition, and an explanation."""
+    """A problem as a status condition reports it: a CamelCase reason and a message for people."""
 
     reason: str
     message: str
@@ -33,7 +33,7 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class PodView:
-    """A pod.
+    """The fields of a pod that the reconcilers read.
 
     Attributes:
         owner: uid of the FederatedJob at the hub; name of the SiteJob at a site.
@@ -68,7 +68,7 @@ class PodView:
         return self.phase in ("Succeeded", "Failed")
 
     def stranded_in_s(self, now: datetime) -> float | None:
-        """Return the seconds until a deleted pod is overdue, as on a dead node; None for any other pod."""
+        """Return the seconds until a terminating pod counts as stuck, as on a dead node; None for any other pod."""
         if self.gone_by is None or self.ended:
             return None
         return (datetime.fromisoformat(self.gone_by) + _OVERDUE - now).total_seconds()
@@ -80,7 +80,7 @@ class PodView:
 
 @dataclass(frozen=True, slots=True)
 class JobView:
-    """A Job of batch/v1.
+    """The fields of a Kubernetes Job (batch/v1) that the reconcilers read.
 
     Attributes:
         owner: uid of the FederatedJob at the hub; name of the SiteJob at a site.
@@ -246,7 +246,10 @@ def diagnose(pods: Sequence[PodView], not_created: str | None) -> Problem | None
 
 
 def find_stranded(pods: Sequence[PodView], now: datetime) -> Problem | None:
-    """Return the remedy if a deleted pod does not stop and no other one runs. Its node may still run it."""
+    """Return a problem with its remedy if a pod is stuck in termination and no other one is ready; otherwise None.
+
+    The stuck pod's node is unreachable, and may still be running it.
+    """
     stranded = next((pod for pod in pods if pod.is_stranded(now)), None)
     if stranded is None or any(pod.ready and not pod.deleting for pod in pods):
         return None

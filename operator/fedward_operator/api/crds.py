@@ -55,7 +55,10 @@ _CONFIGURED = (
     "spec.aggregation",
     _ENCODING,
 )
-"""Fields that `model.auto` may choose. The operator applies their defaults: a stored one would count as the user's."""
+"""The fields that `model.auto` may choose.
+
+The operator applies their defaults, because a default stored by the API server would look like the user's choice.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +101,10 @@ def _overlaps(path: str, others: tuple[str, ...]) -> bool:
 
 
 def _is_section(schema: Schema) -> bool:
-    """Return whether an object's fields are set one by one; a union, which has rules for its variants, is one value."""
+    """Return whether a schema is an object whose fields can be set independently of each other.
+
+    A discriminated union, which has CEL rules for its variants, counts as a single value instead.
+    """
     return "properties" in schema and "x-kubernetes-validations" not in schema
 
 

@@ -122,7 +122,7 @@ def _rename(parent: dict[str, Any], field: _Renamed) -> None:
 
 
 def _is_default(value: object) -> bool:
-    """Return whether the API server may have filled the value in."""
+    """Return whether a field's value may be a default that the API server filled in, and not one that a user wrote."""
     return value is None or value is False or value in ((), [], "refuse")
 
 

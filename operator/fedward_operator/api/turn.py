@@ -1,4 +1,4 @@
-"""A job's turn at a site, which the hub writes as an annotation of the SiteJob.
+"""The priority that the hub gives a job in a site's queue, called its turn, as an annotation of the SiteJob.
 
 It is not in the spec, because sites of 0.2 cannot store a spec with unknown fields.
 """
@@ -16,19 +16,19 @@ ANNOTATION = "fedward.io/turn"
 
 
 class Demand(StrEnum):
-    """How much a job needs a site's trainer."""
+    """How urgently a job needs its trainer to run at a site. The site's queue orders jobs by this."""
 
     NONE = "none"
     """Too few sites have admitted the job, so no trainer may run."""
     STANDBY = "standby"
-    """The job cannot advance with this trainer, which runs only while no other job needs its slot."""
+    """The job cannot advance with this trainer, so it runs only while the site has room that no other job needs."""
     NEEDED = "needed"
     FINISHING = "finishing"
     """The final evaluation is open. It ends at a deadline and cannot be repeated, so it comes first."""
 
 
 class Turn(Resource):
-    """The hub's request to a site's queue. The hospital's policy takes precedence."""
+    """The priority that the hub requests for a job in a site's queue. The hospital's policy takes precedence."""
 
     model_config = ConfigDict(extra="ignore")  # the hub may have a newer version
 
@@ -42,7 +42,7 @@ class Turn(Resource):
 
 
 def read_turn(annotations: Mapping[str, str]) -> Turn | None:
-    """Return a SiteJob's turn; None if its hub gives no turns that this release can read."""
+    """Return the hub's queue priority from a SiteJob's annotations; None if it is missing or cannot be read."""
     try:
         return Turn.model_validate_json(annotations.get(ANNOTATION, ""))
     except ValidationError:

@@ -14,7 +14,7 @@ _LONGEST = 8192
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A condition without times; `holds` is None for the status Unknown."""
+    """A Kubernetes status condition without its timestamp; `holds` is True, False, or None for the status Unknown."""
 
     type: str
     holds: bool | None

@@ -24,7 +24,7 @@ Object = Mapping[str, Any]
 _ALWAYS = ("planDigest", "attempt", "startTime", "rounds")
 _AT_THE_END = ("completionTime", "round", "model")
 _LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked")
-"""The conditions that are kept while they are true."""
+"""The types of conditions that the backup annotation stores, if their status is True."""
 
 
 class Record(Resource):

@@ -105,7 +105,7 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class SiteView:
-    """A FederatedSite."""
+    """The fields of a FederatedSite that the hub's reconcilers read."""
 
     name: str
     uid: str
@@ -134,13 +134,13 @@ class SigningRequest:
 
 @dataclass(frozen=True, slots=True)
 class HubSiteJobView:
-    """A SiteJob in a site's namespace.
+    """The fields that the hub reads of a SiteJob in a site's namespace.
 
     Attributes:
         answered: the attempt that the site's status is about.
         admitted: the site would run the job.
         position: the job's position in the site's queue.
-        turn: the hub's request to the site's queue; None if release 0.2 wrote the SiteJob.
+        turn: the priority that the hub requests in the site's queue; None if release 0.2 wrote the SiteJob.
     """
 
     namespace: str
@@ -217,9 +217,10 @@ def view_signing_request(item: Mapping[str, Any]) -> SigningRequest:
 
 
 def view_heartbeat(item: Mapping[str, Any], now: datetime, *, is_first: bool = False) -> Heartbeat:
-    """Return a site's heartbeat, dated `now`.
+    """Convert a site's Lease into a heartbeat that was received at `now`.
 
-    If it is the first since the operator started and is clearly older, it keeps the Lease's own time.
+    `is_first` means that the operator sees this Lease for the first time since it started. If the Lease's `renewTime`
+    is then clearly in the past, that time is used instead, so that a dead site does not look connected.
     """
     annotations = item["metadata"].get("annotations") or {}
     sent = conditions.read_time((item.get("spec") or {}).get("renewTime")) if is_first else None

@@ -125,14 +125,20 @@ class HubAuthority:
         return manifest
 
     def is_current(self, annotations: tuple[str, str]) -> bool:
-        """Return whether a certificate need not be renewed, given RENEW_AFTER and AUTHORITY of its Secret."""
+        """Return whether a certificate is not yet due for renewal, and was issued under the CAs that are trusted now.
+
+        `annotations` are the renewal time and the fingerprint of the CAs, as stored on the certificate's Secret.
+        """
         renew_after, authority = annotations
         return renew_after > show_time(self._now()) and authority == self.fingerprint
 
 
 @dataclass(frozen=True, slots=True)
 class Sign:
-    """Approve a request and issue the certificate; `joins`: the site uses an invitation and gets its own account."""
+    """The decision to approve a signing request and issue the certificate.
+
+    `joins` is true if the site is using its invitation, and so also gets its own ServiceAccount.
+    """
 
     request: CertificateRequest
     joins: bool

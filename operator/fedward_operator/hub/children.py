@@ -13,7 +13,7 @@ from fedward_operator.kube.kinds import Kind
 PORT = 8443
 AGGREGATOR = "aggregator"
 TRACKER = "tracker"
-"""The values of the component label on a job's pods."""
+"""The values of the component label on a job's pods: its aggregator, and the tracker that logs it to MLflow."""
 
 Manifest = dict[str, Any]
 

@@ -81,7 +81,10 @@ def _is_restored(seen: Observed) -> bool:
 
 
 def _attempt_reached(seen: Observed, attempt: int) -> int:
-    """Return the job's last attempt. After a restore, sites know of those that began since the backup."""
+    """Return the number of the job's latest attempt, given the `attempt` in its status.
+
+    After the hub was restored from a backup, sites may report later attempts, and the highest plausible one counts.
+    """
     if not _is_restored(seen):
         return attempt
     reported = [part.answered for site, part in seen.site_jobs.items() if site not in seen.revoked]
@@ -107,7 +110,7 @@ def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
 
 
 def _empty_volume(seen: Observed) -> Problem | None:
-    """Explain why an aggregator has no model although its job had one; it is not given a new first model."""
+    """Return the problem if the job's status shows a model but its aggregator has none: the volume's files are lost."""
     if seen.progress is None or seen.progress.HasField("latest") or "model" not in seen.status:
         return None
     text = f"the aggregator's volume has no journal; restore its files and delete the aggregator's pod. {START_OVER}"
@@ -132,7 +135,10 @@ def _ended(seen: Observed, job: JobView) -> Decision:
 
 
 def _finished(seen: Observed, stage: Stage, why: Problem) -> Decision:
-    """Keep a finished job for its time to live, and until it is logged."""
+    """Decide when to stop a finished job's trainers, and when to delete the job.
+
+    It is deleted after `ttlSecondsAfterFinished`, or later if logging it to MLflow is still pending.
+    """
     finished = conditions.read_time(seen.status.get("completionTime"))
     age_s = (seen.now - finished).total_seconds() if finished else 0.0
     timers_s = []

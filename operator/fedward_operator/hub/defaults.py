@@ -48,7 +48,11 @@ def with_possible_profile(spec: FederatedJobSpec, capabilities: Capabilities) ->
 
 
 def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:
-    """Return `plan` without the defaults that the release which made the earlier plan `begun` did not derive."""
+    """Make a regenerated `plan` comparable with `begun`, the plan with which the same job was started.
+
+    An earlier Fedward version may have made `begun` without some defaults that are filled in today. These are reset in
+    the result, unless `spec` sets them. The result also takes the ancestors of `begun`.
+    """
     evaluation = plan.evaluation
     if not _has_direction(spec) and begun.evaluation.direction == spec.evaluation.direction:
         evaluation = evaluation.model_copy(update={"direction": spec.evaluation.direction})

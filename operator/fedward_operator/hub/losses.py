@@ -56,7 +56,11 @@ def _losses(plan: Plan, *, is_foreign: bool) -> Iterator[PlannedLoss]:
 
 
 def _rated(unit: Unit, loss: Loss | None, *, is_foreign: bool, is_shared: bool) -> PlannedLoss:
-    """Return a loss with the gravest reason not to rely on it."""
+    """Return a planned privacy loss, labelled with the most serious reason not to rely on it.
+
+    `is_foreign` means that the job runs the researcher's own code or image. `is_shared` means that each site adds only
+    a share of the noise.
+    """
     caveat: Caveat = "none"
     if is_foreign:
         caveat = "foreign_code"

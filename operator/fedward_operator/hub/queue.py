@@ -1,8 +1,9 @@
-"""Decide when a job is released to its sites, and which of their trainers it needs. Nothing here reads or writes.
+"""Decide when a job may start at its sites, and which of its trainers must run. This module does no I/O.
 
-A job is released once a quorum has admitted it, and all sites serve released jobs in that order (`site/queue.py`).
-A job keeps a site's slot only while a quorum is training or the aggregator awaits that site's work. So a job that
-holds a slot advances, and the job that was released first gets every slot that it can use.
+A job is released, which allows its trainers to start, once a quorum of sites has admitted it. All sites serve jobs in
+the order of their release (`site/queue.py`). A slot is a site's room for one running trainer. A job keeps it only while
+a quorum is training or the aggregator awaits that site's work. So a job that holds a slot advances, and the job that
+was released first gets every slot that it can use.
 """
 
 from __future__ import annotations
@@ -19,21 +20,24 @@ from fedward_operator.pods import Problem
 from fedward_protocol.plan.evaluation import training_sites
 
 PATIENCE = timedelta(minutes=2)
-"""How long a job that cannot advance keeps its slots, so that a restart of a pod does not cost it a round's work."""
+"""How long a job that cannot advance keeps its trainers running although other jobs wait for their sites.
+
+This keeps the restart of a pod from costing the job a round's work.
+"""
 
 _ENDING = ("Evaluating", "Completed")
 
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """A job's standing in the queues of its sites.
+    """The priority that a job requests in its sites' queues, and what the job is waiting for.
 
     Attributes:
-        turns: the job's turn at each site, by the site's name.
-        stalled_since: since when a released job has too few trainers to advance.
-        waits_for: what keeps the job from advancing, if that is admission, a slot or a repair.
-        position: its worst place in a site's queue, if it waits for a slot.
-        again_s: when the turns change if nothing else does.
+        turns: the job's priority in each site's queue, by the site's name.
+        stalled_since: since when a job that was allowed to start has had too few trainers to advance.
+        waits_for: what keeps the job from advancing, if that is admission, room at a site or a repair.
+        position: its worst position in any site's queue, if it waits for room there.
+        again_s: the seconds after which the priorities change even if nothing else does.
     """
 
     turns: Mapping[str, Turn] = field(default_factory=dict)
@@ -44,7 +48,7 @@ class Standing:
 
 
 def standing_of(seen: Observed) -> Standing:
-    """Return a running job's turn at each site, and what it is waiting for."""
+    """Compute the priority that a running job requests in each site's queue, and what the job is waiting for."""
     sites = seen.sites or ()
     training = training_sites(sites, seen.spec.evaluation)
     quorum = quorum_of(seen.spec.rounds, len(training))
@@ -75,7 +79,10 @@ def standing_of(seen: Observed) -> Standing:
 
 
 def _order(seen: Observed) -> str | None:
-    """Return when the job was released. Release 0.2 started the trainers of a job when it created its SiteJobs."""
+    """Return when the job's trainers were first allowed to start, which orders the sites' queues; None if not yet.
+
+    For a SiteJob without that time, as version 0.2 wrote them, its creation time counts.
+    """
     parts = (part for part in seen.site_jobs.values() if not part.suspend)
     return min(filter(None, (part.turn.order if part.turn else part.created for part in parts)), default=None)
 
@@ -111,7 +118,7 @@ def _is_ending(seen: Observed) -> bool:
 def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> datetime | None:
     """Return since when the job has had too few ready trainers to advance; None if it is not stalled.
 
-    A site that has only yielded the job's slot counts as ready.
+    A site counts as ready if it has merely paused this job's trainer in favour of another job.
     """
     before = conditions.read_time(seen.status.get("stalledSince"))
     if not _serves(seen):

@@ -124,7 +124,10 @@ class HubReconciler:
         return min((each for each in timers_s if each is not None), default=None)
 
     async def _keep_record(self, owner: Owner, job: Manifest) -> float | None:
-        """Update the annotation that a backup needs; return when to try again if other work comes first."""
+        """Update the annotation from which a job's uid and status are restored after a backup.
+
+        If the controller is busy, the write is put off, and the seconds until the next try are returned.
+        """
         metadata = job["metadata"]
         record = backup.record_of(job, owner.uid)
         if record in (None, metadata.get("annotations", {}).get(naming.RECORD)):
@@ -227,7 +230,10 @@ class HubReconciler:
         return None
 
     async def _give_turns(self, owner: Owner, turns: Mapping[str, Turn]) -> None:
-        """Patch the turns that have changed; applying a SiteJob would send its whole plan."""
+        """Write the job's queue priority to each SiteJob where it has changed.
+
+        This uses a patch, because applying a SiteJob would send its whole plan.
+        """
 
         async def give(part: HubSiteJobView) -> None:
             changes = {"metadata": {"annotations": turns[part.site].annotations}}
@@ -343,7 +349,7 @@ class HubReconciler:
         await _all([*writes, delete_aggregators()] if stopping else writes)
 
     async def _keep_pod_template(self, owner: Owner, spec: FederatedJobSpec, attempt: int) -> None:
-        """Store the aggregator's image and user with its claim, so that the model can be fetched without its Job."""
+        """Store the aggregator's pod template on its volume claim, so that the model can be read without its Job."""
         name = naming.aggregator(owner.name)
         if own(self._caches.claims, owner, name) is None:
             return

@@ -154,7 +154,10 @@ def _first_model(spec: FederatedJobSpec, settings: HubSettings) -> tuple[list[Ma
 
 
 def gpus_at(spec: FederatedJobSpec, offer: FederatedSiteStatus) -> int | None:
-    """Return the GPUs of a site's trainer for a job with `resources.gpu.upTo`; None for any other job."""
+    """Return how many GPUs to request at a site: as many as it offers, within the job's minimum and `upTo`.
+
+    The result is None for a job without `resources.gpu.upTo`.
+    """
     gpu, script = spec.resources.gpu, spec.model.script
     if gpu is None or gpu.up_to is None:
         return None

@@ -26,7 +26,7 @@ Sample = tuple[str, tuple[str, ...], float]
 
 
 class _Selection(NamedTuple):
-    """How a job compares models."""
+    """The settings by which a job selects its best model."""
 
     metric: str
     direction: str

@@ -54,11 +54,11 @@ _HEALTHY = (
     reasons.COMPLETED,
     *TAKES_PART,
 )
-"""Site states that need no attention; any other one is the reason why its trainer does not run."""
+"""The states of a site that need no attention. Any other state names the reason why its trainer does not run."""
 NOT_OFFERED = reasons.HUB_DOES_NOT_TRACK
 LOGGED = reasons.LOGGED
 NOT_LOGGED = reasons.NOT_LOGGED
-"""Reasons of the condition `Tracked` that no longer change once the job has ended."""
+"""These three reasons of the condition `Tracked` are final once the job has ended."""
 _LOG_BY_HAND = "fedward report JOB, then fedward track FOLDER, logs it from your machine"
 
 
@@ -160,7 +160,10 @@ def with_inherited_task(spec: FederatedJobSpec, task: str | None) -> FederatedJo
 
 
 def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dict[str, float]:
-    """Return the `most` important finite metrics, rounded: the selecting one first, then overall ones, then regions."""
+    """Return at most `most` finite metrics for the job's status, rounded.
+
+    The metric that selects the best model has priority, then overall metrics, then those of single regions.
+    """
     score = evaluation_of(spec).metric
     # Finite sums can add up to infinity, which a status cannot hold.
     names = [name for name, mean in means.items() if math.isfinite(mean)]
@@ -174,7 +177,7 @@ def _evaluated_round(progress: pb.JobStatus | pb.SiteStatus | None, before: Mapp
 
 
 def _note_on_score(seen: Observed) -> str:
-    """Return an addition to the message that kubectl shows beside the score."""
+    """Return a caution about the job's score, to be appended to its status message; empty if there is none."""
     metrics = seen.progress.metrics if seen.progress else seen.status.get("metrics") or {}
     evaluation = evaluation_of(seen.spec)
     if warning := direction_warning(evaluation, seen.spec.data.regions) or assumed_direction(seen.spec):

@@ -67,7 +67,11 @@ class Cache(Generic[View]):
         return [self._views[key] for key in sorted(self._index.get(owner, ()))]
 
     def versions(self) -> dict[Key, int]:
-        """Return each object's resource version. A listing that starts now overrides these, even with lower numbers."""
+        """Return the resource version of each cached object.
+
+        Call it before listing the objects, and pass the result to `put` and `keep_only` as `outdated`. The listing then
+        replaces these versions even if its numbers are lower, as after a restore of etcd.
+        """
         return dict(self._versions)
 
     def put(self, item: Object, outdated: Mapping[Key, int] | None = None) -> None:

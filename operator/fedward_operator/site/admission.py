@@ -255,7 +255,7 @@ def find_approval(job: SiteJobView, spec: SiteJobSpec, now: datetime | None = No
 
 
 def runs_own_code(job: SiteJobSpec) -> bool:
-    """Return whether a job brings code or an image, which could use a network policy to send scans away."""
+    """Return whether a job runs the researcher's own code or image, which could send scans over any open connection."""
     try:
         return job.image is not None or not Plan.parse(job.plan.encode()).model.is_built_in
     except ValueError:
@@ -263,7 +263,10 @@ def runs_own_code(job: SiteJobSpec) -> bool:
 
 
 def is_approval_outdated(job: SiteJobView, spec: SiteJobSpec, accepted: Collection[str]) -> bool:
-    """Return whether the site has accepted a network policy since a person approved the job's own code."""
+    """Return whether a job with the researcher's own code needs a new approval, because its network access has grown.
+
+    That is so if `accepted`, the NetworkPolicies that the hospital tolerates, has gained one since the approval.
+    """
     is_new = not set(accepted) <= set(job.status.get("acceptedNetworkPolicies") or ())
     return is_new and find_approval(job, spec) is not None and runs_own_code(spec)
 

@@ -42,7 +42,10 @@ BACKLOG = "fedward-audit-backlog"
 
 _TIMEOUT_S = 10.0
 _RESTATE_EVERY_S = 60.0
-"""The policy is sent again, because a gateway that was restored has an earlier one. It records only a change."""
+"""The interval at which the policy is sent to the gateway again, in case that was restored with an earlier one.
+
+The gateway records the policy only if it has changed.
+"""
 _EVENTS = TypeAdapter(list[SiteEvent])
 
 _log = logging.getLogger(__name__)
@@ -140,7 +143,7 @@ class AuditTrail:
             self._add(self._queued_policies)
 
     def observe_policy(self, policy: SitePolicySpec | None) -> None:
-        """Queue the period of retention of the policy in force. The gateway applies it, and records each change."""
+        """Queue the policy's `retentionDays` for the gateway, which enforces it, if the value has changed."""
         if policy is None:
             return
         facts: dict[str, JsonValue] = {"days": policy.retention_days}
@@ -267,7 +270,7 @@ def _rejection(job: SiteJobView, admitted: Mapping[str, Any]) -> SiteEvent | Non
 
 
 def _about(job: SiteJobView) -> dict[str, JsonValue]:
-    """Return the facts by which the gateway's own records name a job."""
+    """Return the fields that identify a job in the audit log, named as in the gateway's own records."""
     source = job.spec["job"]
     return {
         "job": f"{source['namespace']}/{source['name']}",

@@ -107,7 +107,7 @@ class SiteCaches:
         self.network_policies: Cache[NetworkPolicyView] = Cache(view_network_policy, network_policy_changed)
         self.network_policies_changed = asyncio.Event()
         self.relabelled_pods: dict[str, DataPod] = {}
-        """By component, the last pod that a network policy opened through labels which the operator did not set."""
+        """By component, the last pod that lost its isolation because it had labels which the operator did not set."""
 
     def _policy_changed(self, *_: object) -> None:
         self._record_policies(self.policies.values())
@@ -119,7 +119,7 @@ class SiteCaches:
         return next((each for each in found if each.attempt == job.spec["attempt"]), None)
 
     def queue_mirrors(self) -> None:
-        """Queue what concerns the hub: the copies of SiteJobs, and the policies that show the connection."""
+        """Queue every SiteJob for syncing with the hub, and every SitePolicy, whose status shows the hub connection."""
         for _, name in self.site_jobs:
             self._queue_mirror(name)
         self.queue_policies()

@@ -31,7 +31,7 @@ WITHOUT_SLOT = {
     reasons.YIELDED: "the job cannot advance without other sites, so another job has its slot until it can",
     reasons.REQUEUED: "the trainer did not start, so other jobs run first",
 }
-"""What the hub receives about a job that waits for a slot, by reason."""
+"""The message that the hub receives about a job that waits for room to run its trainer, by reason."""
 
 
 class SiteJobStage(Enum):
@@ -47,7 +47,7 @@ class SiteJobStage(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ObservedSiteJob:
-    """A SiteJob and what is known about it.
+    """The state of a SiteJob, its trainer and its pods, from which the next step is decided.
 
     Attributes:
         is_selected: the policy's concurrency allows it to run now.
@@ -116,7 +116,7 @@ def _running(seen: ObservedSiteJob, seconds: float | None) -> SiteJobDecision:
 
 
 def restarts_of(status: Mapping[str, Any], attempt: int) -> int:
-    """Return how many fresh pods this attempt has used."""
+    """Return how often the trainer was restarted in a new pod during `attempt`, according to the SiteJob's status."""
     return int(status.get("restarts", 0)) if status.get("attempt") == attempt else 0
 
 

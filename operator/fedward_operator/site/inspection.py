@@ -47,7 +47,7 @@ class ObservedDatasets:
         before: the last results by dataset.
         pods, not_created: each Job's pods, and why one could not be created, by the Job's uid.
         in_use: datasets of running trainers.
-        is_isolated: no network policy opens inspections without the hospital's consent.
+        is_isolated: every NetworkPolicy that allows inspection pods traffic has been accepted by the hospital.
     """
 
     datasets: Sequence[Dataset]

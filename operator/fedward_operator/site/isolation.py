@@ -31,7 +31,7 @@ _VARYING_NAMES = ("job-name", "controller-uid")
 
 @dataclass(frozen=True, slots=True)
 class NetworkPolicyView:
-    """A NetworkPolicy.
+    """The fields of a NetworkPolicy that decide whether it breaks the isolation of pods with patient data.
 
     Attributes:
         digest: the digest of the policy's selector and rules.
@@ -51,7 +51,10 @@ class NetworkPolicyView:
 
 @dataclass(frozen=True, slots=True)
 class DataPod:
-    """A pod that mounts patient data. If it `is_planned`, it stands for all that the operator may still create."""
+    """The labels of a pod that mounts patient data.
+
+    If `is_planned`, the pod does not exist: it represents any such pod that the operator may create later.
+    """
 
     labels: Labels
     is_planned: bool = False
@@ -63,7 +66,7 @@ class DataPod:
 
 @dataclass(frozen=True, slots=True)
 class Opening:
-    """A policy that allows pods with patient data more than the operator's own policies do.
+    """A NetworkPolicy that breaks the isolation of pods with patient data, by allowing them additional traffic.
 
     Attributes:
         has_changed: the hospital has accepted a policy of this name with other rules.
@@ -109,7 +112,10 @@ class Isolation:
         return [DataPod(trainer, is_planned=True), DataPod(inspection, is_planned=True)]
 
     def openings(self, policies: Iterable[NetworkPolicyView], pods: Sequence[DataPod]) -> list[Opening]:
-        """Return the policies that allow any of the pods extra traffic. No policy is exempt, not even the chart's."""
+        """Return the NetworkPolicies that allow any of the pods more traffic than the operator's own policies do.
+
+        No policy is exempt, not even those of the Helm chart.
+        """
         found = []
         accepted_names = {reference.partition("@")[0] for reference in self.accepted}
         for policy in sorted(policies, key=lambda each: each.name):
@@ -156,7 +162,10 @@ def view_network_policy(item: Object) -> NetworkPolicyView:
 
 
 def objection(openings: Iterable[Opening]) -> str | None:
-    """Return cause and remedy of the openings that the hospital has not accepted; None if there are none."""
+    """Return an error message about the isolation-breaking NetworkPolicies that the hospital has not accepted.
+
+    It states cause and remedy. The result is None if the hospital has accepted them all.
+    """
     refused = [each for each in openings if not each.is_accepted]
     if not refused:
         return None
@@ -168,7 +177,10 @@ def objection(openings: Iterable[Opening]) -> str | None:
 
 
 def isolated_condition(openings: Sequence[Opening]) -> Finding:
-    """Return a SitePolicy's condition Isolated. An accepted opening lets pods run, but does not make it true."""
+    """Return a SitePolicy's condition Isolated, given the NetworkPolicies that allow its pods additional traffic.
+
+    Any such policy makes the condition false, even one that the hospital has accepted and that therefore stops no pod.
+    """
     if message := objection(openings):
         return Finding(CONDITION, False, reasons.NETWORK_POLICY_OPEN, message)
     if openings:

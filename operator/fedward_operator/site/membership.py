@@ -86,7 +86,8 @@ class SecretStore:
 async def signing_key(secrets: SecretStore) -> Ed25519PrivateKey:
     """Return the key that signs job tokens, created if missing, and publish its public key for the gateway.
 
-    Call it before `cohort_key`. It also publishes what the gateway needs to notice a restore or the loss of that key.
+    It also publishes the id of the key for pseudonyms, and whether that key came from a backup. Call it before
+    `cohort_key`, because a key for pseudonyms that exists before the signing key is taken as the sign of a restore.
 
     Raises:
         ValueError: a Secret contains something else.

@@ -53,7 +53,7 @@ class IsolationGuard:
         return isolated_condition(self._isolation.openings(self._caches.network_policies.values(), self._next_pods()))
 
     def objection(self, component: str) -> str | None:
-        """Return why no pod of a component may run; None if they may."""
+        """Return why the NetworkPolicies forbid running a component's pods ("trainer" or "inspection"); or None."""
         return self._objection(component, self._caches.network_policies.values())
 
     async def prepare(self, component: str) -> None:

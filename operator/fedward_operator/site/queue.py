@@ -1,6 +1,7 @@
-"""Share a hospital's slots among the jobs that its policy admits. Nothing here reads or writes anything.
+"""Decide which admitted jobs may run their trainers at a hospital. This module does no I/O.
 
-`hub/queue.py` gives each job its turn. Placing pods and sharing GPUs with other work is left to Kubernetes and Kueue.
+A slot is room for one running trainer, and the policy's `concurrency` is the number of slots. `hub/queue.py` gives each
+job its priority. Placing pods and sharing GPUs with other work is left to Kubernetes and Kueue.
 """
 
 from __future__ import annotations
@@ -14,9 +15,9 @@ from fedward_operator import conditions, reasons
 from fedward_operator.api.turn import Demand, Turn
 
 _PATIENCE = timedelta(minutes=3)
-"""How long a trainer that has a problem keeps its slot from other jobs."""
+"""How long a trainer that cannot run because of a problem may keep other jobs waiting."""
 _PATIENCE_STARTING = timedelta(minutes=15)
-"""How long a starting trainer without a known problem keeps its slot.
+"""How long a starting trainer without a known problem may keep other jobs waiting.
 
 Pulling a large image takes long, and a failing mount looks the same.
 """
@@ -28,7 +29,7 @@ class Candidate:
     """A job that the policy admits, and that has not ended.
 
     Attributes:
-        turn: the hub's request to the site's queue; None with a hub of 0.2.
+        turn: the priority that the hub requests in the site's queue; None with a hub of 0.2.
         status: the SiteJob's status for the current attempt.
     """
 
@@ -41,13 +42,14 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A job's place in the hospital's queue.
+    """A job's place in the hospital's queue for slots, each of which allows one trainer to run.
 
     Attributes:
         reason: why it has no slot; None if it has one.
         position: 1 for the job that gets the next free slot; None if it does not wait for one.
         holders: the SiteJobs that have the slots.
-        behind: for a job that loses its slot because its trainer does not start, the order of the last job.
+        behind: for a job that loses its slot because its trainer does not start, the `Turn.order` of the last job in
+            the queue, behind which it moves.
     """
 
     reason: str | None = None
@@ -57,7 +59,10 @@ class Place:
 
 
 def allocate(concurrency: int, candidates: Iterable[Candidate], now: datetime) -> dict[str, Place]:
-    """Return each job's place. A job that gets a slot displaces the trainer that had it."""
+    """Choose the `concurrency` jobs whose trainers may run, and return every job's place in the queue by its name.
+
+    A job of higher priority displaces a trainer that is running.
+    """
     places, released = {}, []
     for each in candidates:
         if each.turn is not None and each.turn.demand is Demand.NONE:
@@ -83,7 +88,7 @@ def allocate(concurrency: int, candidates: Iterable[Candidate], now: datetime) -
 
 
 def patience_left_s(status: Mapping[str, Any], now: datetime) -> float | None:
-    """Return the seconds until a trainer that does not run gives up its slot; None if there is no such trainer."""
+    """Return the seconds until a stalled trainer must make room for other jobs; None if the trainer is not stalled."""
     since = conditions.read_time(status.get("stalledSince"))
     if since is None:
         return None
@@ -115,7 +120,7 @@ def _order(candidate: Candidate) -> str:
 
 
 def _rank(candidate: Candidate, demand: Demand) -> tuple[int, bool, str, str, str]:
-    """Return the key by which jobs get slots, the smallest first."""
+    """Return a job's sort key in the hospital's queue; the jobs with the smallest keys run."""
     # Without the hub's turns nothing shows whether an earlier job could advance, so it displaces no trainer.
     keeps_slot = candidate.has_trainer and (demand is not Demand.NEEDED or candidate.turn is None)
     requeued = candidate.status.get("requeued") or {}

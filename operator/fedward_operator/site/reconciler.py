@@ -146,7 +146,7 @@ class SiteJobReconciler:
     async def _expire(
         self, job: SiteJobView, seen: ObservedSiteJob, stage: SiteJobStage, policy: SitePolicySpec | None
     ) -> float | None:
-        """Delete the trainer's state if that is due; return the seconds until it will be."""
+        """Delete the trainer's volume and ended Jobs once they have expired; until then, return the seconds left."""
         expiry = find_expiry(seen, stage, policy.retention_days if policy else None)
         if expiry is None or expiry.seconds:
             return expiry.seconds if expiry else None
@@ -161,7 +161,11 @@ class SiteJobReconciler:
         return None
 
     async def _end_outdated_approval(self, job: SiteJobView, spec: SiteJobSpec) -> SiteJobView:
-        """Remove an approval that a newly accepted network policy outdates; return the job as it is then."""
+        """Remove a job's approval if the hospital has since accepted a NetworkPolicy that widens its network access.
+
+        This concerns only jobs with the researcher's own code. Return the job, without the approval if that was
+        removed.
+        """
         is_completed = conditions.holds(job.status.get("conditions") or (), "Completed")
         if is_completed or not is_approval_outdated(job, spec, self._settings.accept_network_policy):
             return job
@@ -246,7 +250,7 @@ class SiteJobReconciler:
         return allocate(policy.concurrency, candidates, now) if policy else {}
 
     def _occupants(self) -> set[str]:
-        """Return the SiteJobs that use a slot. A deleted trainer does until its pod has stopped."""
+        """Return the SiteJobs whose trainers count against `concurrency`, including deleted ones that still run."""
         now = self._now()
         trainers = {each.owner for each in self._caches.trainers.values() if not each.ended}
         return trainers | {pod.owner for pod in self._caches.pods.values() if not (pod.ended or pod.is_stranded(now))}
@@ -307,7 +311,7 @@ class SiteJobReconciler:
                 await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
 
     async def _start(self, trainer: Mapping[str, Any]) -> None:
-        """Close the network, and only then apply the Job: it runs the researcher's code next to patient data."""
+        """Apply the NetworkPolicy that isolates trainers, and only then the Job, which runs the researcher's code."""
         await self._guard.prepare(TRAINER)
         await self._apply("trainers", kinds.JOB, trainer)
 

@@ -84,7 +84,11 @@ def _owned(
 
 
 def state_volume(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSettings) -> StateVolume | None:
-    """Return the claim of an admitted trainer: the policy's, or by default one where losing the state does harm."""
+    """Return the settings of the persistent volume for a trainer's state; None if the trainer gets none.
+
+    The policy's `stateVolume` decides. Without it, a trainer gets one if the policy has a schedule that interrupts
+    training, or if the model has local tensors, which exist only at this site.
+    """
     if policy.state_volume is not None:
         return None if policy.state_volume.enabled is False else policy.state_volume
     # A round longer than a window would never end, and local tensors would start again from their initial values.
@@ -128,7 +132,10 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
 
 
 def token_terms(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSettings) -> str:
-    """Return the dataset's last day and the cohort key's id. A change renews the trainer's Secret without a restart."""
+    """Return a string that changes with the dataset's last allowed day, and with the site's key for pseudonyms.
+
+    When it changes, the Secret with the trainer's job token is renewed without restarting the trainer.
+    """
     dataset = policy.dataset(job.dataset)
     until = dataset.until if dataset else None
     return (until or "") + (key_id(settings.cohort_key) if settings.cohort_key else "")

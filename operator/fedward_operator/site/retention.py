@@ -22,9 +22,10 @@ class Expiry:
 
 
 def find_expiry(seen: ObservedSiteJob, stage: SiteJobStage, retention_days: int | None) -> Expiry | None:
-    """Return when the state of a SiteJob's trainer is deleted; None if it stays.
+    """Return why and when the stored state of a SiteJob's trainer must be deleted; None if it stays.
 
-    Act on the result before writing the new status: a decline is reported only while the status lacks it.
+    Act on the result before writing the new status. A job's rejection causes a deletion only as long as the status does
+    not show that rejection yet.
     """
     recorded = seen.status.get("conditions") or ()
     verdict = seen.verdict

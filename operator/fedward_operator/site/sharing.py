@@ -12,13 +12,18 @@ from fedward_protocol.datasets.inspection import pack_statistics, unpack_statist
 from fedward_protocol.datasets.small_groups import is_small_group
 
 FEWEST_CHANGES_AFTER_DEPARTURE = 5
-"""After a patient has left, statistics are renewed only once so many have come or left, even without minCases."""
+"""Once a patient has left, shared statistics are renewed only after this many patients were added or removed.
+
+This holds even without `minCases`.
+"""
 
 
 def hold_statistics(
     result: InspectedDataset, last: LastStatistics | None, basis: str, min_cases: int
 ) -> InspectedDataset:
-    """Keep the last statistics while new ones would differ by a few patients, whose classes the difference would show.
+    """Return `result` with the previously shared statistics if only a few patients were added or removed since.
+
+    The difference between the old and the new statistics would reveal the classes of those patients.
 
     Args:
         result: the result of the latest inspection.

@@ -30,7 +30,10 @@ def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Ite
 
 
 def offered_until(job: SiteJobView, policy: SitePolicySpec | None) -> datetime | None:
-    """Return the end of the last day of a job's dataset, as the policy has it or last had it."""
+    """Return when the hospital stops offering a job's dataset; None if there is no end.
+
+    If the dataset has been removed from the policy, the time that the SiteJob's status has recorded counts.
+    """
     dataset = policy.dataset(job.spec["dataset"]) if policy else None
     return dataset.ends if dataset else read_time(job.status.get("offeredUntil"))
 

@@ -23,7 +23,7 @@ class SiteJobView:
     Attributes:
         hub_uid, hub_generation: the uid and generation of the hub's SiteJob that this one mirrors.
         approved, approver: the digest that a person approved, and the person's user name.
-        turn: the hub's request to the site's queue; None if the hub sends none.
+        turn: the priority that the hub requests in the site's queue; None if the hub sends none.
         decliner, decline_reason: the user name of a person who has refused the job, and why.
         was_declined: a person had refused the job before the hospital lost its copy.
     """
