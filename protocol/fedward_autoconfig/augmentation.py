@@ -25,7 +25,7 @@ def _trains_on_parts(draft: Draft, geometry: Geometry | None) -> bool:
 
 
 def choose_mirror(draft: Draft, pool: Pool, geometry: Geometry | None = None) -> None:
-    """Choose `training.mirror`: never an axis along which labels differ by their side."""
+    """Choose the axes along which training flips crops, avoiding any that would swap labels such as left and right."""
     axes = range(pool.dimensions)
     names = {label.name for site in pool.sites.values() for label in site.labels}
     sided = set(sided_axes(names.union(draft.get("data.regions") or ())))

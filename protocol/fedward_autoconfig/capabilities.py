@@ -1,4 +1,7 @@
-"""What the sites of a job can do. Rules ask for a capability, and only this module compares versions."""
+"""The features that the software versions at a job's sites support.
+
+The configuration rules ask for a capability, and only this module compares versions.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ Release = tuple[int, int]
 
 
 class Provider(Enum):
-    """The software whose release decides whether a capability is there.
+    """The software whose version decides whether a job can use a feature.
 
     Attributes:
         SITE: the site's operator, gateway and inspection. A job's own image replaces none of them.
@@ -52,7 +55,10 @@ class Requirement:
 
 @unique
 class Capability(Enum):
-    """The table of everything that some release cannot do. A new field of jobs is one row that names that `field`."""
+    """The features that older releases lack, each with the first release that supports it.
+
+    When jobs get a new field, add a member whose `Requirement.field` is the path of that field.
+    """
 
     SLICE_NETWORKS = Requirement((0, 3), Provider.BOTH, "a pretrained network for slices")
     LARGEST_COMPONENT = Requirement((0, 3), Provider.BOTH, "post-processing")
@@ -89,7 +95,7 @@ class Capability(Enum):
     SERVER_SCHEDULE = Requirement((0, 6), Provider.BOTH, "a schedule at the server", "aggregation.serverSchedule")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
-        """Return whether a spec, as camelCase JSON, uses the `field` of this capability."""
+        """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""
         row = self.value
         if row.field is None or (row.only_to_train and read_field(spec, "rounds.count") == 0):
             return False
@@ -118,7 +124,7 @@ class Obstacle:
 
 @dataclass(frozen=True, slots=True)
 class Capabilities:
-    """The set of capabilities that a job can count on: all but those with an obstacle."""
+    """The features that a job can rely on, stored as the reasons why the others are missing or uncertain."""
 
     obstacles: tuple[Obstacle, ...] = ()
 
@@ -137,7 +143,11 @@ class Capabilities:
         return self.obstacle_to(capability) is None
 
     def obstacle_to(self, capability: Capability) -> Obstacle | None:
-        """Return why a capability is not in the set, or None if it is. A certain cause takes precedence."""
+        """Return why a job cannot rely on a capability, or None if it can.
+
+        If there are several reasons, one that proves the capability missing is preferred to one that leaves it
+        uncertain.
+        """
         found = (each for each in self.obstacles if each.capability is capability)
         return max(found, key=lambda each: each.is_certain, default=None)
 
@@ -147,7 +157,7 @@ class Capabilities:
         return obstacle is not None and obstacle.is_certain
 
     def with_obstacles(self, obstacles: Iterable[Obstacle]) -> Capabilities:
-        """Return the set without the capabilities that further obstacles affect."""
+        """Return a new set that also lacks the capabilities named in `obstacles`."""
         return Capabilities((*self.obstacles, *obstacles))
 
     def conflicts(self, spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
@@ -162,7 +172,10 @@ ALL_CAPABILITIES = Capabilities()
 
 
 def with_older_sites(capabilities: Capabilities, *, of_0_2: bool, of_0_3: bool) -> Capabilities:
-    """Apply the released arguments `has_sites_of_0_2` and `has_sites_of_0_3`. New code passes capabilities."""
+    """Remove the capabilities that a site of version 0.2 or 0.3 lacks, if the job has such a site.
+
+    This serves callers that pass `has_sites_of_0_2` or `has_sites_of_0_3` instead of a set of capabilities.
+    """
     versions = ["0.2"] if of_0_2 else ["0.3"] if of_0_3 else []
     return capabilities.with_obstacles(Capabilities.of_sites(versions).obstacles)
 

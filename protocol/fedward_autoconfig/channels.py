@@ -17,7 +17,7 @@ from fedward_protocol.plan import Normalization
 GREY = ["image"]
 RGB = ["red", "green", "blue"]
 PICTURES = (GREY, RGB)
-"""The channels of pictures without a dataset.json. Each kind can be read as the other."""
+"""The channel names of grey and of colour 2D images without a dataset.json. Either can be converted to the other."""
 _CHANNEL_DROPOUT = 0.15
 """The probability of leaving out each channel. With three or four, over half of the crops stay complete."""
 _NARROWEST_WINDOW = 50.0
@@ -36,7 +36,10 @@ def has_channels(site: Statistics, modalities: Sequence[str]) -> bool:
 
 
 def has_some_channels(site: Statistics, modalities: Sequence[str]) -> bool:
-    """Return whether a site has at least one of `modalities`, and cannot have the rest under other names."""
+    """Return whether a site has at least one of `modalities`, and clearly just lacks the others.
+
+    The result is False if one of the site's other channels may be a wanted one under a different name.
+    """
     own = {channel_name(each.name) for each in site.channels}
     declared = own | set(site.incomplete_channels)
     wanted = {channel_name(name) for name in modalities}
@@ -45,7 +48,7 @@ def has_some_channels(site: Statistics, modalities: Sequence[str]) -> bool:
 
 
 def are_shared(modalities: Sequence[str], sites: Iterable[Statistics]) -> bool:
-    """Return whether a job names channels, and every site has them."""
+    """Return whether `modalities` is not empty, and every site's scans have all of these channels."""
     return bool(modalities) and all(has_channels(site, modalities) for site in sites)
 
 
@@ -56,7 +59,10 @@ def lacking_channels(site: Statistics, modalities: Sequence[str]) -> list[str]:
 
 
 def unused_channels(sites: Iterable[Statistics], modalities: Sequence[str]) -> list[str]:
-    """Return the channels that some site has besides a job's own. Grey and colour are no further channels."""
+    """Return the channels that some site has in addition to the job's `modalities`.
+
+    A site that has none of `modalities`, such as one with colour images in a job on grey ones, is skipped.
+    """
     wanted = {channel_name(name) for name in modalities}
     by_site = ({channel_name(each.name) for each in site.channels} for site in sites)
     return sorted({name for own in by_site if own & wanted for name in own - wanted})
@@ -161,7 +167,11 @@ def _normalization(draft: Draft, pool: Pool, channel: Mapping[str, ChannelStatis
 
 
 def _window(pool: Pool, channel: Mapping[str, ChannelStatistics]) -> dict[str, Any]:
-    """Return a window that covers every site's regions: a mean of the ends would clip a site with contrast agent."""
+    """Return one CT window that covers the intensities within the labels at every site.
+
+    It runs from the lowest lower bound to the highest upper bound, because averaged bounds would clip the scans of a
+    site that uses a contrast agent.
+    """
     cases = sum(pool.sites[site].cases for site in channel)
     shares = [(pool.sites[site].cases / cases, each) for site, each in channel.items()]
     for site, each in channel.items():

@@ -30,7 +30,7 @@ _SECONDS_PER_PICTURE = 0.5
 
 _PENALTIES = 7
 _STRONGEST_PENALTY = 3000
-"""The strongest L2 penalty, multiplied by the number of training cases.
+"""The strongest L2 penalty of a linear head is this number divided by the number of training cases.
 
 The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3.
 """
@@ -43,7 +43,7 @@ _LARGEST_RATE = 16
 _PRIVATE_CLIP = 0.4
 """The clipping norm as a share of the length of a case's input. Only the gradients of misclassified cases exceed it."""
 _PRIVATE_DISTANCE = 0.8
-"""The total length of a private head's steps, as a multiple of the job's `signal_to_noise`."""
+"""How far the weights of a differentially private head move over all rounds, per unit of signal-to-noise ratio."""
 
 _TRAINED_BLOCKS = 4
 _EPOCHS = 20
@@ -55,7 +55,7 @@ _AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 
 
 
 def configure_classification(draft: Draft, pool: Pool, memory_gib: float) -> None:
-    """Complete a job that classifies.
+    """Fill in the channels, network and training settings that a classification job leaves out.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.

@@ -16,7 +16,7 @@ from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Plan
 
 
 def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
-    """Yield each field that cannot be followed, and what to do about it."""
+    """Yield the path of each invalid or contradictory field of a classification job, with cause and remedy."""
     yield from classifier.conflicts(job.model, job.data, job.training)
     if job.training.penalties and isinstance(job.aggregation, FedAvgM | FedAdam | FedYogi):
         yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
@@ -30,9 +30,9 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
 
 
 def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
-    """Give a job that only evaluates the earlier head's settings and thresholds.
+    """Copy the linear head's settings and the decision thresholds from `model.initial` to a job that only evaluates.
 
-    Return False, which `TaskRules.inherit` takes to mean that the job shares no regions with the earlier model.
+    The result says whether both jobs segment the same regions, so for a classifier it is always False.
     """
     _inherit_head(draft, earlier.plan)
     _check_head(draft, earlier.plan)
@@ -42,7 +42,10 @@ def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statisti
 
 
 def _inherit_head(draft: Draft, earlier: Plan) -> None:
-    """Let a job that only evaluates build the same linear head: a private one scales its features differently."""
+    """Copy the earlier plan's penalties and differential privacy to a job that only evaluates.
+
+    The job then builds the same linear head. That matters because a private head scales its features differently.
+    """
     if not draft.only_evaluates or draft.is_private or draft.get("training.penalties"):
         return
     inherit_field(draft, "training.penalties", earlier.training.penalties)

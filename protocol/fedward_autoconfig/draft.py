@@ -39,9 +39,10 @@ class Choice:
 
 
 class Draft:
-    """A copy of the user's spec, and the choices that were added to it. The arguments are those of `configure`.
+    """A job's spec while the configuration rules fill it in, with a record of each value that they chose.
 
-    Every method that takes the path of a field raises `UnknownFieldError` for one that jobs do not have.
+    The arguments are those of `configure`. Every method that takes the dotted path of a field raises
+    `UnknownFieldError` if jobs have no such field.
     """
 
     def __init__(
@@ -70,12 +71,12 @@ class Draft:
 
     @property
     def has_sites_of_0_2(self) -> bool:
-        """This is kept for programs of earlier releases. Rules call `can_use`."""
+        """Whether the job is limited to the features of version 0.2. The rules call `can_use` instead."""
         return not self.can_use(Capability.TARGET_STATISTICS)
 
     @property
     def has_sites_of_0_3(self) -> bool:
-        """This is kept for programs of earlier releases. Rules call `can_use`."""
+        """Whether the job is limited to the features of version 0.3 or older. The rules call `can_use` instead."""
         return not self.can_use(Capability.SCORE_NOISE)
 
     @property
@@ -110,13 +111,13 @@ class Draft:
 
     @property
     def held_out(self) -> float:
-        """The share of a site's patients that validate or test."""
+        """The share of a site's patients that is held out for validation and testing."""
         validation: float = self.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
         return validation + (self.get("data.testFraction") or 0)
 
     @contextmanager
     def at_effort(self, effort: Effort) -> Iterator[None]:
-        """Apply some rules as if the job had another effort."""
+        """Replace the job's effort, "quick" or "full", for the duration of the `with` block."""
         own = self.effort
         self.effort = effort
         try:
@@ -135,7 +136,8 @@ class Draft:
     def choose(self, field: str, value: T, reason: str) -> T:
         """Set a field unless it has a value, and return the value that applies.
 
-        A field that is kept stays empty. The proposed value is returned then, so that the rules can estimate sizes.
+        A field that `keep` has locked stays empty. `value` is still returned then, so that the rules can estimate
+        sizes.
         """
         given: T | None = self.get(field)
         if given is not None:
@@ -146,7 +148,7 @@ class Draft:
         return value
 
     def overwrite(self, field: str, value: Any, reason: str) -> None:
-        """Set a field even if it has a value or is kept. This is for rules that complete a part of the user's value."""
+        """Set a field even if it has a value or `keep` has locked it, as rules do that extend the user's value."""
         *parents, key = keys_of(field)
         section = self.spec
         for parent in parents:
@@ -156,7 +158,7 @@ class Draft:
         self.record(field, value, reason)
 
     def record(self, field: str, value: Any, reason: str) -> None:
-        """Add a choice whose value a rule has already put into a list of the spec."""
+        """Record a chosen value and its reason, for a rule that has already written the value into the spec."""
         self.choices.append(Choice(check_field(field), _as_json(value), reason))
 
     def keep(self, *fields: str) -> None:
@@ -169,7 +171,7 @@ class Draft:
         return any(each.field == field for each in self.choices)
 
     def explain(self, field: str, text: str) -> None:
-        """Add to the reason of a field, if the rules chose it."""
+        """Append `text` to the recorded reason for a field's value. This does nothing if no rule chose the value."""
         check_field(field)
         self.choices = [
             replace(each, reason=f"{each.reason}; {text}") if each.field == field else each for each in self.choices
@@ -182,7 +184,7 @@ def show_size(lengths: Iterable[float]) -> str:
 
 
 def show_names(names: Iterable[str], most: int = 8) -> str:
-    """List the first names, and count the others."""
+    """Join the first `most` names with commas, and end with "and 3 more" if there are others."""
     listed = list(names)
     text = ", ".join(listed[:most]) or "none"
     return f"{text} and {len(listed) - most} more" if len(listed) > most else text

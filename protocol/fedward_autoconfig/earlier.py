@@ -1,4 +1,4 @@
-"""The model of `model.initial`, and what the tasks share when they take its settings."""
+"""Describe the model that a job starts from (`model.initial`), with helpers that copy its settings to the job."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class EarlierModel:
 
     @property
     def training_sites(self) -> tuple[str, ...]:
-        """The sites known to have trained the weights, also in still earlier jobs. A bundle names none."""
+        """The sites known to have trained the weights, in their own job or its ancestors. A MONAI bundle names none."""
         return tuple(sorted({site for ancestor in self.plan.lineage for site in ancestor.sites}))
 
     def threshold_of(self, position: int) -> float | None:
@@ -51,14 +51,14 @@ class EarlierModel:
 
 
 def inherit_field(draft: Draft, field: str, value: Any) -> None:
-    """Give a job the earlier model's value, unless that is None or the job has its own."""
+    """Set a field to `value`, which comes from the plan of `model.initial`, unless it is None or the field is set."""
     check_field(field)
     if value is not None:
         draft.choose(field, as_json(value), REASON)
 
 
 def names_brats(draft: Draft) -> bool:
-    """Return whether a job trains on BraTS, whose channels and regions are the defaults."""
+    """Return whether a job trains, and its `data.format` is a BraTS layout, which implies channels and regions."""
     return str(draft.get("data.format")).startswith("brats") and not draft.only_evaluates
 
 

@@ -37,7 +37,7 @@ NETWORK_ARGUMENTS = frozenset(
         "upsample_kernel_size",
     }
 )
-"""The keys of `model.network.args` that rules can name. The job's model itself accepts any key."""
+"""The keys of `model.network.args` that the configuration rules may read or set. A user's job may have any key."""
 
 _SHARED_SECTIONS = ("aggregation", "data", "evaluation", "privacy", "seed", "study", "training", "transport")
 _ONLY_IN_JOBS = ("model.auto", "rounds.deadline", "rounds.grace", "rounds.minSites")
@@ -66,7 +66,7 @@ def field_paths(annotation: Any, path: str) -> Iterator[str]:
 
 @cache
 def known_fields() -> frozenset[str]:
-    """Return the paths that rules can name."""
+    """Return the dotted paths of all job fields that the configuration rules may read or set."""
     sections = {name: Plan.model_fields[name].annotation for name in _SHARED_SECTIONS}
     sections |= {"model": Model, "rounds": Rounds}
     of_plans = {path for name, section in sections.items() for path in field_paths(section, name)}
@@ -75,7 +75,7 @@ def known_fields() -> frozenset[str]:
 
 
 def check_field(field: str) -> str:
-    """Return a path if rules can name it. It may lead through a list, as "data.targets[0].threshold" does.
+    """Return `field` unchanged if it is the path of a job's field, such as "data.targets[0].threshold".
 
     Raises:
         UnknownFieldError: the path is not among `known_fields`.

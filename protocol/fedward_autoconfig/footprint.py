@@ -14,20 +14,20 @@ from fedward_protocol.plan import Network, Plan
 TRAINER_BYTES = 600 * 2**20
 """The memory of a trainer and its program before the first scan is read, without the network."""
 MOST_VOXELS_AT_ONCE = 2**20
-"""A larger scan is prepared in blocks."""
+"""A scan with more voxels than this is preprocessed block by block, to limit memory."""
 
 _IMAGE = 4
 """The bytes for each voxel of one channel."""
 _BESIDE_IMAGE = 5
-"""The further bytes for each voxel: first the raw values and the labels, later the scan's parts and foreground."""
+"""The bytes for each voxel besides the image: first raw values and labels, later masks such as the foreground."""
 _MEASURING = 7
-"""The bytes for each voxel that a survey's masks and connected components take."""
+"""The bytes for each voxel that masks and connected components take while a scan's statistics are computed."""
 _AT_ONCE = 70
 """The bytes for each voxel that MONAI's transforms take, which resample in double precision."""
 _SCORING = 20
 """The bytes for each voxel that a region's masks and a distance transform take, if the prediction is scattered."""
 _RESIZING = 5
-"""Pixels written for each pixel of a resized picture: itself, and four in a copy of twice the width and height."""
+"""The pixels that resizing writes for each output pixel: itself, and four of an intermediate image of double size."""
 _READING_S = 100e-9
 _WRITING_S = 70e-9
 """The seconds on one slow core to write a voxel of a prepared scan.
@@ -71,7 +71,7 @@ class Footprint:
 
 
 def checking_bytes(scan: ScanSize, channels: int) -> int:
-    """Return the memory for reading a scan and measuring it."""
+    """Return the bytes of memory needed to read a scan and compute its statistics."""
     return scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE + _MEASURING)
 
 
@@ -86,7 +86,10 @@ def classification_footprint(scan: ScanSize, plan: Plan) -> Footprint:
 
 
 def segmentation_footprint(scan: ScanSize, plan: Plan, nonzero_fraction: float = 1.0) -> Footprint:
-    """Return what a case takes; `nonzero_fraction` is the share of the scan that is left after cropping."""
+    """Estimate the memory, disk space and CPU time that one case of a segmentation job takes.
+
+    `nonzero_fraction` is the share of the scan that is left after its border of zeros is cropped.
+    """
     channels = len(plan.data.modalities)
     resampled = round(nonzero_fraction * resampled_voxels(scan, plan))
     kept = math.prod(shape) if (shape := plan.training.resized_shape) else resampled

@@ -15,11 +15,11 @@ _FEATURES_PER_GIB = {2: 127.5e6, 3: 140e6}
 """How many values of feature maps fit into a GiB, in 2D and 3D. This is nnU-Net's calibration for mixed precision."""
 _LARGEST_PATCH = {2: 2048**2, 3: 256**3}
 _QUICK_CROP_WORK = {2: 0.7e9, 3: 1.5e9}
-"""Most arithmetic for one crop at quick effort, so that the budget lasts for enough steps."""
+"""The most multiply-adds for one crop at quick effort, in 2D and 3D, so that the budget lasts for enough steps."""
 _QUICK_CROPS_PER_SCAN = 4
-"""Larger scans are resampled at quick effort, so that a crop has enough context."""
+"""At quick effort, large scans are downsampled until this many crops cover one, so that a crop has enough context."""
 _THICK = 3
-"""Ratio of spacings above which slices count as thick."""
+"""Slices count as thick if they lie more than this many times as far apart as the pixels within a slice."""
 _SMALLEST_BATCH = 2
 
 # The limits of the plan's fields.
@@ -94,7 +94,10 @@ def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memor
 
 
 def choose_spacing(draft: Draft, spacing: list[float], reason: str) -> list[float]:
-    """Choose `training.spacing`. With `training.resize` there is none, and the spacing only sizes the patch."""
+    """Set `training.spacing` unless the user has, and return the spacing that applies.
+
+    A job with `training.resize` gets no spacing. The proposed one is returned, so that the patch can be sized by it.
+    """
     return spacing if draft.get("training.resize") else list(draft.choose("training.spacing", spacing, reason))
 
 
@@ -125,7 +128,7 @@ def check_dimensions(draft: Draft, pool: Pool) -> None:
 
 
 def feature_capacity(draft: Draft, memory_gib: float, dimensions: int) -> float:
-    """Return how many values the feature maps of a batch may have."""
+    """Return how many feature-map values, summed over all layers and crops of a batch, fit into `memory_gib`."""
     is_single_precision = draft.is_quick or draft.get("training.amp") is False
     return memory_gib * _FEATURES_PER_GIB[dimensions] / (2 if is_single_precision else 1)
 
@@ -197,7 +200,10 @@ def _accepted_patch(draft: Draft, view: Size, spacing: Sequence[float]) -> Size:
 
 
 def _batch_size(draft: Draft, pool: Pool, fitting: float, available: float) -> tuple[int, str]:
-    """Return a batch size and its reason, from the crops that fit the memory and those that the data hold."""
+    """Return a batch size and the reason for it.
+
+    `fitting` is the number of crops that fit into memory, and `available` the number that would cover all scans.
+    """
     if draft.is_private:
         patients = min(site.patients for site in pool.sites.values())
         size = max(_SMALLEST_BATCH, min(patients // 5, 16 if draft.is_quick else 64))

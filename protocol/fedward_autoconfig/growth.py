@@ -14,7 +14,10 @@ from fedward_protocol.plan import Plan
 
 
 def add_new_labels(draft: Draft, earlier: Regions | None, sites: Sequence[Statistics]) -> bool:
-    """Choose the earlier regions and one for each further label that all sites declare; return whether there is any."""
+    """Set `data.regions` to the earlier model's regions, plus one for each new label that all sites declare.
+
+    Return whether a region was added. If none is, the draft stays unchanged.
+    """
     earlier = earlier or brats_regions(sites)
     if draft.only_evaluates or not all(declares_labels(site, earlier) for site in sites):
         return False
@@ -29,7 +32,7 @@ def add_new_labels(draft: Draft, earlier: Regions | None, sites: Sequence[Statis
 
 
 def keep_common_outputs(draft: Draft, earlier: Plan) -> None:
-    """Name the earlier model's outputs, so that the regions that a job shares with it keep their weights."""
+    """Set `training.initialOutputs`, so that the regions shared with the earlier model keep their weights."""
     common = [name for name in earlier.data.region_names if name in (draft.get("data.regions") or ())]
     if common and not draft.only_evaluates and draft.can_use(Capability.INITIAL_OUTPUTS):
         draft.choose("training.initialOutputs", earlier.output_names, f"the weights of {show_names(common)} are kept")
@@ -46,7 +49,11 @@ def only_refines(draft: Draft) -> bool:
 
 
 def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
-    """Name the labels that a job adds to `model.initial`, that it leaves out, and that it may forget."""
+    """Yield warnings about the labels of a job that trains on from `model.initial`.
+
+    They name the regions that the job adds, the labels in the data that it does not learn, and the regions that the
+    model may forget because no site has annotated them.
+    """
     regions = plan.data.regions or brats_regions(sites)
     if not (plan.model.initial and plan.rounds.count and sites):
         return
@@ -64,7 +71,10 @@ def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
 
 
 def _labels_outside(regions: Regions, sites: Sequence[Statistics]) -> list[LabelStatistics]:
-    """Return the labels that some site has drawn and that belong to no region, as the largest such site has them."""
+    """Return the labels that some site has annotated and that belong to none of `regions`.
+
+    Each label's statistics are those of the largest site that has it.
+    """
     used = {label_name(name) for names in regions.values() for name in names} | {"ignore"}
     found: dict[str, LabelStatistics] = {}
     for site in sorted(sites, key=lambda site: (-site.cases, [label.name for label in site.labels])):

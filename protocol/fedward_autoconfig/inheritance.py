@@ -124,12 +124,15 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
 
 
 def inherited_fields(choices: Iterable[Choice]) -> tuple[str, ...]:
-    """Return the fields of those choices that `inherit` made."""
+    """Return the paths of the fields whose values were copied from `model.initial`."""
     return tuple(choice.field for choice in choices if choice.reason.startswith(REASON))
 
 
 def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> list[str]:
-    """Return a warning for each setting with which a plan applies `model.initial` otherwise than its own job did."""
+    """Return a warning for each setting in which `plan` differs from the job that trained `model.initial`.
+
+    Only settings that affect the model's predictions are compared, such as network, preprocessing and thresholds.
+    """
     task = plan.model.built_in_task
     if task is None or task is not earlier.plan.model.built_in_task:
         return []
@@ -173,13 +176,13 @@ def _task_of(draft: Draft) -> BuiltInTask:
 
 
 def _inherit_task(draft: Draft, task: BuiltInTask) -> None:
-    """Name the task if the job's data do not imply it."""
+    """Set `model.task` to `task`, unless the job's settings already imply that task."""
     if _task_of(draft) is not task:
         inherit_field(draft, "model.task", task.name)
 
 
 def _has_axes_of(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> bool:
-    """Return whether both jobs have pictures, or both have volumes."""
+    """Return whether the job's data have as many dimensions, 2 or 3, as the earlier plan's; True if that is unknown."""
     sizes = [draft.get("training.patch"), draft.get("training.spacing"), *(site.spacing for site in sites)]
     return all(len(size) == len(earlier.training.patch) for size in sizes if size)
 
@@ -222,7 +225,11 @@ def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool, has_sa
 
 
 def _may_mirror(draft: Draft, axis: object, *, has_same_regions: bool) -> bool:
-    """Return whether a job keeps predicting mirror images. Other regions may belong to one side of the body."""
+    """Return whether a job may keep the earlier model's test-time mirroring along `axis`.
+
+    A job that trains must mirror that axis in training too. If it sets no `training.mirror`, it needs the same regions
+    as the earlier model, because new ones may belong to one side of the body.
+    """
     if draft.only_evaluates:
         return True
     mirror = draft.get("training.mirror")
@@ -265,7 +272,10 @@ def _preparation(plan: Plan) -> dict[str, Any]:
 
 
 def _arguments(plan: Plan, other: Plan) -> dict[str, Any]:
-    """Return a plan's value of each argument that either network has."""
+    """Return the network arguments of `plan` by field path, with None for those that only `other` sets.
+
+    The numbers of channels, and arguments that affect only training, are left out.
+    """
     own, theirs = ((each.model.network or Network()).args for each in (plan, other))
     names = sorted((own.keys() | theirs.keys()) - {*_ARGUMENTS_OF_TRAINING, "in_channels", "out_channels"})
     return {f"model.network.args.{name}": own.get(name) for name in names}

@@ -1,4 +1,4 @@
-"""Complete a job by the rules of its task."""
+"""The entry point of automatic configuration: fill in the settings that a job leaves out."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def configure(
 
 
 def _check(draft: Draft) -> None:
-    """Check the given fields that the rules compute with."""
+    """Raise ConfigurationError if the user's spec has a script, a bundle, or an invalid value that the rules need."""
     for source in ("model.script", "model.bundle"):
         if draft.get(source) is not None:
             raise ConfigurationError(f"model.auto configures only the built-in task; remove it, or remove {source}")

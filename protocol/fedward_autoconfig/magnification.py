@@ -48,7 +48,8 @@ def _stretched(site: Statistics, extent: tuple[float, ...]) -> Statistics:
 def _spread(regions: Regions | None, pool: Pool, unit: Callable[[Statistics], tuple[float, ...]]) -> float | None:
     """Return how many times thicker a label is at one site than at another, beyond what rounding explains.
 
-    This is the geometric mean over the labels that several sites have measured, or None without such a label.
+    Thickness is measured relative to the lengths that `unit` returns for a site: a pixel's, or a whole picture's. The
+    result is the geometric mean over the labels that several sites have measured, or None without such a label.
     """
     bounds = defaultdict(list)
     for site in pool.sites.values():

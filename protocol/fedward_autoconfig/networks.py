@@ -35,7 +35,9 @@ CUDA's autocast runs the group normalisation and the upsampling of a SegResNet i
 
 
 def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: bool = True) -> Topology:
-    """Return the job's network for a patch; `exact` is as in `plan_strides`.
+    """Return the stages of the job's network for a patch size.
+
+    With `exact`, the patch will not be rounded afterwards, so no stage halves an axis of odd length.
 
     Raises:
         ConfigurationError: the given network is unknown, or its arguments are malformed.
@@ -58,7 +60,7 @@ def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: 
 
 
 def dynunet(draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequence[float], *, exact: bool) -> Topology:
-    """Return a DynUNet with those of its arguments that are given, and the others derived."""
+    """Return the stages of a DynUNet. Strides, kernels and filters that `args` lacks follow from patch and spacing."""
     unstrided = (1,) * len(patch)
     kernels = _sizes(args, "kernel_size", len(patch)) if "kernel_size" in args else []
     filters = _numbers(args, "filters") if args.get("filters") is not None else []

@@ -15,7 +15,10 @@ _MASKED_BELOW = 0.75
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """All sites' data, with fields as in `Statistics`. `sites` has the largest first."""
+    """The estimated statistics of all sites' data together, with fields as in `Statistics`.
+
+    `sites` holds each site's own statistics, in descending order of cases.
+    """
 
     sites: Mapping[str, Statistics]
     cases: int
@@ -38,7 +41,7 @@ class Pool:
         return next(iter(self.sites.values()))
 
     def shape(self, spacing: Iterable[float]) -> tuple[int, ...]:
-        """Return the voxels of the median scan at a spacing."""
+        """Return the shape of the median scan in voxels, after resampling to `spacing`."""
         return tuple(max(1, round(length / step)) for length, step in zip(self.extent, spacing, strict=True))
 
 
@@ -82,7 +85,10 @@ def _check(sites: Mapping[str, Statistics]) -> None:
 
 
 def _spacings(sites: Iterable[Statistics], axis: int) -> list[tuple[float, int]]:
-    """Return each site's fine, median and coarse spacing along an axis, weighted by the cases that each stands for."""
+    """Return pairs of a spacing along an axis and its weight, which approximate the spacings of all cases.
+
+    A site's fine, median and coarse spacing stand for 30 %, 40 % and 30 % of its cases.
+    """
     return [
         (spacing[axis], tenths * site.cases)
         for site in sites

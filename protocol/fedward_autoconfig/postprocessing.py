@@ -1,4 +1,4 @@
-"""Choose the regions of which a model may keep only the largest component."""
+"""Choose the regions for which post-processing may keep only the largest connected component."""
 
 from __future__ import annotations
 

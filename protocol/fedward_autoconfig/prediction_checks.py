@@ -1,4 +1,4 @@
-"""Choose whether a model carries the profiles with which `fedward predict` finds doubtful results."""
+"""Choose whether a model stores statistics of its training scans, with which `fedward predict` flags unusual input."""
 
 from __future__ import annotations
 
@@ -9,7 +9,11 @@ _RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
 
 
 def choose_prediction_checks(draft: Draft) -> None:
-    """Choose `training.predictionChecks`, unless the job limits what leaves a site or could not pool the profiles."""
+    """Turn on `training.predictionChecks`, which stores statistics of the sites' scans in the model.
+
+    It stays off if the job uses noise or privacy filters, does not train the whole model, or aggregates by another rule
+    than a mean. It also stays off if a site may be too old.
+    """
     is_protected = draft.has_noise or draft.filters or draft.get("evaluation.noise") is not None
     is_fixed = draft.only_evaluates or draft.get("model.trainable") is not None
     if is_protected or is_fixed or draft.get("aggregation.algorithm") in _RULES_WITHOUT_A_MEAN:

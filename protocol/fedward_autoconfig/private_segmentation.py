@@ -35,10 +35,10 @@ _FIELDS_OF_OTHER_NETWORKS = (
 _UNET_PARAMETERS = 500_000
 _ROUNDS = 40
 _FEWEST_ROUNDS = 15
-"""The fewest rounds for which the rules choose a probe. A round is one step, and fewer steps give no useful head."""
+"""The fewest rounds for which the rules choose a DINOv2Probe. A round is one step, and fewer give no useful head."""
 _MOMENTUM = 0.8
 _DISTANCE = 3.0
-"""The total length of the head's steps, as a multiple of the job's `signal_to_noise`."""
+"""How far the weights of the linear head move over all rounds, per unit of signal-to-noise ratio."""
 _LARGEST_RATE = 6.0
 _SECONDS_PER_CROP = 0.5
 """The time that one crop takes on a slow CPU core. It sets the deadline of a round."""

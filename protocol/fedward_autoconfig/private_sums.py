@@ -1,4 +1,4 @@
-"""The rules for jobs of either task that release one noisy sum over all patients in each round."""
+"""Rules for differentially private jobs in which each site sends one noisy sum of gradients in each round."""
 
 from __future__ import annotations
 

@@ -25,7 +25,10 @@ Regions = Mapping[str, Sequence[str]]
 
 
 def choose_regions(draft: Draft, pool: Pool) -> int:
-    """Choose the regions and what follows from them, and return the number of the network's outputs."""
+    """Choose the regions to segment, their label values, the activation and the loss.
+
+    Return the number of the network's output channels.
+    """
     regions: Regions | None = draft.get("data.regions")
     if regions is None and any(site.format.startswith("brats") for site in pool.sites.values()):
         values = _brats_values(pool)
@@ -88,9 +91,9 @@ def _declared(pool: Pool) -> Regions:
 
 
 def _painted_values(regions: Regions, pool: Pool) -> dict[str, int]:
-    """Return each region's value in the largest site's label maps, in the order in which regions are painted.
+    """Return each region's value in the largest site's label maps, with outer regions before those inside them.
 
-    The order comes from a site whose labels overlap, if there is one.
+    Predictions are written into a label map in this order. It comes from a site whose labels overlap, if there is one.
     """
 
     def at(site: Statistics) -> dict[str, int]:
@@ -108,7 +111,7 @@ def _share_labels(regions: Regions, site: Statistics) -> bool:
 
 
 def brats_regions(sites: Sequence[Statistics]) -> Regions:
-    """Return the regions that a job without `data.regions` has, with the sites' names of their labels."""
+    """Return the BraTS regions wt, tc and et, each with the names that the sites use for its labels."""
     regions = {}
     inner: list[str] = []
     for region, names in reversed(_BRATS_LABELS.items()):
@@ -123,7 +126,10 @@ def declares_labels(site: Statistics, regions: Regions) -> bool:
 
 
 def _check_drawn(regions: Regions, pool: Pool) -> None:
-    """Refuse a site that could train no region. Where its labels overlap, a drawn one may cover an undrawn one."""
+    """Raise ConfigurationError for a site that has annotated none of the regions completely.
+
+    At a site whose labels overlap, one annotated label of a region is enough, because it may include the others.
+    """
     for site, statistics in pool.sites.items():
         is_drawn = {label.name: label.drawn for label in statistics.labels}
         suffices = any if statistics.overlapping else all

@@ -1,4 +1,4 @@
-"""What a coarser spacing costs: the Dice that the true masks keep, which a model can hardly exceed."""
+"""Estimate the Dice between true masks and their resampled versions, which a model at that spacing can hardly beat."""
 
 from __future__ import annotations
 
@@ -58,9 +58,10 @@ def trained_labels(regions: Regions | None, site: Statistics) -> Iterator[LabelS
 
 
 def ceilings(regions: Regions | None, sites: Iterable[Statistics], grid: Grid) -> dict[str, float]:
-    """Return the Dice of each label's true masks after resampling to `grid`, at the worst site and the lowest first.
+    """Return an upper bound on the Dice for each label: that of its true masks after resampling to `grid`.
 
-    Labels of which no site shares that measure are left out.
+    Each value is that of the worst site, and the lowest comes first. A label is left out if no site reports how much
+    Dice it loses by resampling.
     """
     found: dict[str, float] = {}
     for site in sites:
@@ -72,7 +73,7 @@ def ceilings(regions: Regions | None, sites: Iterable[Statistics], grid: Grid) -
 
 
 def state_ceilings(draft: Draft, pool: Pool) -> None:
-    """Add the Dice that the true masks keep to the stated reason for the spacing or resizing, if scans get coarser."""
+    """If scans are downsampled, add the Dice that their true masks keep to the stated reason for the resolution."""
     resizes = draft.get("training.resize")
     across = Network.model_validate(draft.get("model.network") or {}).slice_axis(pool.dimensions)
     size = draft.get("training.pictureSize") or draft.get("training.patch")

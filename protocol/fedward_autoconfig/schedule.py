@@ -22,17 +22,17 @@ from fedward_protocol.tasks import SEGMENTATION
 from fedward_protocol.window_sizes import FITTED_OVERLAP, OVERLAP, fitted_size, window_count
 
 _QUICK_WORK = 4.2e12
-"""Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
+"""The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
 _MOBILENET_WORK = 1.6e12
-"""The budget that replaces `_QUICK_WORK` for a MobileNetUNet, whose steps are cheaper."""
+"""The compute budget of a quick job with a MobileNetUNet, whose steps are cheaper, in multiply-adds."""
 _MUON_WORK = 1e12
-"""The budget that replaces `_QUICK_WORK` for a pretrained MobileNetUNet with Muon, which needs fewer steps."""
+"""The compute budget of a quick job with a pretrained MobileNetUNet and Muon, which needs fewer steps."""
 _MUON_ROUND_STEPS = 12
-"""The fewest steps of the largest site in a round with Muon. Rounds shrink in proportion to the budget."""
+"""The fewest steps that the largest site takes in a round if the optimiser is Muon."""
 _SHORTEST_ROUND = 5
 """Fewest steps of a site in a round, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
-"""The budget that replaces `_QUICK_WORK` for a 3D network that sees most of a scan in each crop."""
+"""The compute budget of a quick job with a 3D network that sees most of a scan in each crop, in multiply-adds."""
 _FULL_STEPS = 250_000
 """Steps of all sites together at full effort: as many as nnU-Net takes."""
 _PRIVATE_EPOCHS = 50
@@ -40,7 +40,7 @@ _PRIVATE_EPOCHS = 50
 _HEAD_EPOCHS = 15
 """The most epochs of a private linear head, which gains nothing from more."""
 _EVALUATION_SHARE = 0.1
-"""The share of the training's arithmetic for the evaluations before the last."""
+"""Evaluations during training should cost at most this share of the training's computation."""
 _FEWEST_EVALUATIONS = 5
 """The fewest evaluations of trained models, so that there is progress to show and a model to select."""
 _SCORING_WORK = 20.0
@@ -56,7 +56,7 @@ _MOMENTUM_ROUNDS = 15
 _MANY_SITES = 5
 """From this many effective sites on, momentum at the server no longer makes up for averaging."""
 _MANY_SITES_WORK = 1.3
-"""The factor on the budget of many sites, each of which takes few steps."""
+"""The factor by which the compute budget grows if many sites share it, since each of them then takes few steps."""
 _MANY_SITES_LOGIT_SCALE = 4
 
 
@@ -153,9 +153,10 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
 
 
 def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
-    """Return whether so many sites share the budget that the rules make up for their few consecutive steps.
+    """Return whether the job has so many sites that its schedule must make up for the few steps that each takes.
 
-    A site with a small weight in the average counts for less than one site (Kish's effective sample size).
+    Sites are counted by Kish's effective sample size, so a small one counts for less than one. The result is False for
+    a job that starts from `model.initial`, or whose trainers may not support a factor on the logits.
     """
     return (
         draft.can_use(Capability.LOGIT_SCALE)
@@ -259,7 +260,11 @@ def _starts_from_mobilenet(draft: Draft) -> bool:
 
 
 def _uses_muon(draft: Draft) -> bool:
-    """Return whether a pretrained MobileNetUNet trains with no noise but that of `svt`, and no optimiser but Muon."""
+    """Return whether the job trains with the optimiser Muon.
+
+    That is so if it starts from a pretrained MobileNetUNet, names no other optimiser, and adds no noise to its updates
+    except through the sparse-vector filter `svt`.
+    """
     is_open = draft.get("training.optimizer.name") in (None, "Muon")
     return is_open and _starts_from_mobilenet(draft) and (not draft.has_noise or _has_sparse_vector(draft))
 
@@ -297,7 +302,10 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
 
 
 def _sharing_rate(draft: Draft) -> float:
-    """Return the factor that restores the length of normally distributed values after the filter `percentile`."""
+    """Return the server learning rate that makes up for the values that the filter `percentile` drops from updates.
+
+    It restores the L2 norm of an update with normally distributed values, up to a limit. Without the filter it is 1.
+    """
     filters = [each for each in draft.get("privacy.filters") or () if each.get("name") == "percentile"]
     keep = min((Percentile.model_validate(each).keep for each in filters), default=1.0)
     normal = NormalDist()

@@ -1,4 +1,4 @@
-"""Let the ε of a private job cover its scores."""
+"""Add noise to the evaluation scores of a differentially private job, so that its ε also covers held-out patients."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
 
 
 def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
-    """Return a warning if the scores of a private automatic plan are exact because of its metric or of a site."""
+    """Return a warning if a differentially private job will send its scores without noise, or else None.
+
+    The warning is given if the job's metric cannot take noise, or a site may be too old to add it.
+    """
     task = plan.model.built_in_task
     if task is None or plan.training.differential_privacy is None or plan.evaluation.noise:
         return None

@@ -31,7 +31,7 @@ from fedward_protocol.scores.region_metrics import MEASURES, metric_names
 
 
 def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
-    """Apply the rules, each after those that it depends on."""
+    """Fill in the channels, regions, network and training settings that a segmentation job leaves out."""
     channels = choose_channels(draft, pool)
     outputs = choose_regions(draft, pool)
     follow_picture_size(draft, pool)
@@ -53,7 +53,7 @@ def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
 
 
 def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
-    """Yield each field that cannot be followed, and what to do about it."""
+    """Yield the path of each invalid or contradictory field of a segmentation job, with cause and remedy."""
     network = job.model.network
     if network and network.name == DINOV2:
         yield "model.network.name", f"{DINOV2} classifies; name the column to predict in data.targets"
@@ -70,7 +70,7 @@ def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
 
 
 def _dropped_metric(job: Settings) -> Iterator[tuple[str, str]]:
-    """Refuse to select the model by a region's metric that `evaluation.maxMetrics` leaves no room for."""
+    """Yield a conflict if sites would not report `evaluation.metric`, because `evaluation.maxMetrics` is too low."""
     regions = list(job.data.regions or ())
     evaluation = job.evaluation
     metric = metric_name(evaluation.metric) if evaluation.metric else ""
@@ -87,7 +87,11 @@ def _dropped_metric(job: Settings) -> Iterator[tuple[str, str]]:
 
 
 def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
-    """Warn of a grid that is too coarse, of labels that differ from those of `model.initial`, and of `svt`."""
+    """Yield warnings about a segmentation plan.
+
+    They concern a resolution that is too coarse for a label, labels that differ from those of `model.initial`, and
+    settings with which the noise of the sparse-vector filter would prevent learning.
+    """
     if too_coarse := ceiling_warning(plan, sites):
         yield too_coarse
     yield from growth_cautions(plan, sites)
@@ -96,7 +100,10 @@ def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[s
 
 
 def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistics]) -> bool:
-    """Take the earlier job's regions where they fit, and return whether the job has the same ones."""
+    """Copy the regions of `model.initial` to the job if the sites have their labels, with the settings tied to them.
+
+    Return whether the job then segments the same regions as the earlier model.
+    """
     earlier = model.plan
     regions = earlier.data.regions
     are_brats = [site.format.startswith("brats") for site in sites]

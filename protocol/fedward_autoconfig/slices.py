@@ -18,7 +18,10 @@ from fedward_protocol.plan.base import LONGEST_SIDE
 from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
 
 _THICK_SLICES = 2
-"""Ratio of spacings from which neighbouring slices differ so much that a short training gains little from them."""
+"""Slices count as thick if they lie at least this many times as far apart as the pixels within a slice.
+
+Neighbouring slices then differ so much that a short training gains little from 3D context.
+"""
 _MOST_VOXELS_IN_3D = 64**3
 """The largest scan that suits a 3D network at quick effort.
 
@@ -31,7 +34,7 @@ _MULTIPLE = 16
 _SMALLEST_SIDE = 4 * _MULTIPLE
 _CROP_PIXELS = {"quick": 128**2, "full": 512**2}
 _KEPT_DICE = 0.985
-"""Resampling leaves every label's masks this Dice, if the limits on crops allow it."""
+"""The Dice that every label's true masks should still have after resampling, if that needs not too many crops."""
 _FEWEST_PIXELS_ACROSS = 8
 """The thickness in pixels that a label should keep.
 
@@ -39,7 +42,10 @@ It limits shrinking where a site has not measured the loss of Dice. Small slices
 """
 _MOST_ENLARGEMENT = 1.5
 _CROPS_PER_SLICE = 8
-"""A crop shows at least an eighth of a slice, so that the network sees the surroundings. Thin labels need less."""
+"""The most crops that may be needed to cover a slice, so that a crop shows the surroundings of a structure.
+
+This limit does not apply if all labels are thin.
+"""
 _THICKNESSES_PER_CROP = 8
 """Labels count as thin if a crop is this many times as wide as the thickest of them."""
 _MOST_CROPS_PER_SLICE = 64
@@ -68,7 +74,7 @@ Both costs are in the unit of `Topology.work`, and follow the CPU time of a step
 
 
 def uses_slices(draft: Draft, pool: Pool) -> bool:
-    """Return whether the job trains a slice network: because it names one, or because that suits data and effort."""
+    """Return whether the job trains a 2D network on slices, because it names one or because that suits its data."""
     if draft.get("model.network") is not None:
         return draft.has_slice_network
     if draft.starts_from_resnet:
@@ -171,7 +177,10 @@ def choose_mirrored_prediction(draft: Draft) -> None:
 
 
 def choose_fitted_windows(draft: Draft, pool: Pool) -> None:
-    """Choose `training.fitWindows` for the slices of volumes. A job that only evaluates follows its model."""
+    """Turn on `training.fitWindows`, which sizes the sliding windows of inference to each slice of a volume.
+
+    It applies to 2D networks on volumes. A job that only evaluates takes the setting from its initial model instead.
+    """
     is_suitable = draft.has_slice_network and pool.dimensions == 3 and not draft.only_evaluates
     if is_suitable and draft.can_use(Capability.FIT_WINDOWS):
         draft.choose("training.fitWindows", True, "scoring skips a blank margin, and computes most pixels only once")
@@ -230,7 +239,11 @@ def _choose_private_head(draft: Draft) -> None:
 
 
 def _resizes(draft: Draft, pool: Pool) -> bool:
-    """Return whether pictures are resized: if some have no spacing, they fill their frames, and labels stay visible."""
+    """Return whether all 2D images should be resized to one size instead of being resampled to one spacing.
+
+    That is so if some site's images have no physical spacing, the images have no wide border of zeros, and shrinking
+    them preserves the labels. A patch or spacing that the user has set rules it out.
+    """
     if pool.is_masked or not _may_resize(draft, pool):
         return False
     size = _resized_shape(draft, pool)
@@ -264,7 +277,7 @@ def _choose_picture_size(draft: Draft, pool: Pool) -> None:
 
 
 def _keeps_labels(draft: Draft, site: Statistics, grid: Grid) -> bool:
-    """Return whether a site's masks lose next to nothing on a grid."""
+    """Return whether resampling to `grid` leaves the true masks of all trained labels at a site nearly unchanged."""
     regions = draft.get("data.regions")
     factor = grid.coarsening(site)
     unmeasured = [label.thickness for label in trained_labels(regions, site) if label.kept_dice is None]
@@ -274,14 +287,18 @@ def _keeps_labels(draft: Draft, site: Statistics, grid: Grid) -> bool:
 
 
 def _resized_shape(draft: Draft, pool: Pool) -> Size:
-    """Return the proportions of the largest site's pictures, at the finest site's resolution if that is affordable."""
+    """Return the size in pixels to which 2D images are resized.
+
+    It has the aspect ratio of the largest site's images, and as many pixels as the images of the site with the most
+    pixels, up to the size of a crop.
+    """
     pixels = min(max(map(_pixels, pool.sites.values())), _CROP_PIXELS[draft.effort])
     extent = pool.largest_site.extent
     return tuple(max(1, round(length * math.sqrt(pixels / math.prod(extent)))) for length in extent)
 
 
 def _pixels(site: Statistics) -> float:
-    """Return the pixels of a site's median picture."""
+    """Return the number of pixels in a site's median 2D image."""
     return math.prod(site.extent) / math.prod(site.spacing)
 
 
@@ -342,7 +359,10 @@ def _enlarged_step(draft: Draft, pool: Pool, finest: float, whole: float) -> flo
 
 
 def _patch(draft: Draft, shape: Size, plane: Sequence[int]) -> Size:
-    """Return the median slice in multiples that the network accepts, cut on its longer side until it is affordable."""
+    """Return the crop size for a 2D network: the median slice, rounded to side lengths that the network accepts.
+
+    The longer side is then shortened until the crop has about as many pixels as the job's effort allows.
+    """
     patch = [1] * len(shape)
     for axis in plane:
         patch[axis] = min(max(2, round(shape[axis] / _MULTIPLE)) * _MULTIPLE, LONGEST_SIDE)

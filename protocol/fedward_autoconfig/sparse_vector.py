@@ -18,20 +18,27 @@ from fedward_protocol.plan import FedAvg, FedAvgM, Plan, SparseVector
 from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
 
 ROUNDS = 60
-"""Each round has noise of its own, so many short rounds average it out better than a few long ones."""
+"""The number of rounds. Each has noise of its own, so many short rounds average it out better than a few long ones."""
 LOGIT_SCALE = 8
-"""The steps that the noise allows are too short for an unscaled head to become confident."""
+"""The factor on the logits. Without it, the small steps that the noise allows give no confident predictions."""
 _CLIP = 0.01
 _RMS_IN_CLIPS = 3
 _NOISE = 0.038
-"""The server's rate × clip × √(keep × rounds / sites). Each weight then collects noise of about 0.02 in a job."""
+"""The target for server learning rate × clip × √(keep × rounds / sites), where clip and keep are the filter's settings.
+
+With this value, the noise that each weight collects over a whole job is about 0.02.
+"""
 _LONGEST_STEP = 0.05
 """The most that the server's rate × clip may be, however little noise is left in the mean of many sites."""
 _NEEDED = (Capability.MOBILENET, Capability.LOGIT_SCALE, Capability.UPDATE_RMS, Capability.SERVER_SCHEDULE)
 
 
 def suits_sparse_vector(draft: Draft) -> bool:
-    """Return whether `svt` is the only filter and noise of a quick job, and these rules may set its aggregation."""
+    """Return whether a job can use the training settings that are tuned for the sparse-vector filter `svt`.
+
+    It must be a quick job from pretrained weights, with `svt` as its only filter and without DP-SGD. Its aggregation
+    must be FedAvgM or unset, and its sites must support the settings.
+    """
     is_open = draft.get("aggregation.algorithm") in (None, "FedAvgM") and draft.get("model.initial") is None
     is_available = draft.has_pretrained and all(map(draft.can_use, _NEEDED))
     is_alone = draft.filters == {"svt"} and len(draft.get("privacy.filters")) == 1 and not draft.is_private
@@ -39,7 +46,10 @@ def suits_sparse_vector(draft: Draft) -> bool:
 
 
 def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> None:
-    """Choose the filter's clip, the size of the updates, and the server's steps for sites with these training cases."""
+    """Choose the clip of the filter `svt`, the size to which sites scale their updates, and the server's optimiser.
+
+    `samples` holds each site's number of training cases.
+    """
     reason = "noise would ruin the statistics of batch normalisation, so they keep their pretrained values"
     draft.choose("model.trainable", ["*.weight", "*.bias"], reason)
     rule: dict[str, Any] = draft.get("privacy.filters")[0]
@@ -75,7 +85,11 @@ def small_clip_warning(plan: Plan) -> Iterator[str]:
 
 
 def secure_average_warning(plan: Plan) -> Iterator[str]:
-    """Warn that `aggregation.secure` alone rules these settings out. The API server adds FedAvg, as if it were set."""
+    """Warn if a job combines the filter `svt` with secure FedAvg, whose updates the filter's noise will drown.
+
+    The API server fills in FedAvg when a job sets only `aggregation.secure`, and the settings tuned for `svt` need
+    FedAvgM.
+    """
     has_only_svt = [each.name for each in plan.privacy.filters] == ["svt"] and not plan.training.differential_privacy
     is_secure_average = isinstance(plan.aggregation, FedAvg) and plan.aggregation.is_secure
     if has_only_svt and is_secure_average and plan.rounds.count and not plan.model.initial:

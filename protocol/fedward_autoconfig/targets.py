@@ -15,7 +15,7 @@ _NEGATIVE = re.compile(
     r"|nein|non\w+|un\w+ed|.* (negative|absent|free)|.*-"
 )
 _POSITIVE = re.compile(r"(yes|true|y|pos|positive|present|abnormal|malignant|cancer|tumou?r|high)( .*)?|.*\+")
-"""Names, as `class_name` spells them, that show which of two classes is the finding."""
+"""Matches lower-case class names that suggest the positive one of two classes, such as "yes" or "malignant"."""
 
 
 def choose_classes(draft: Draft, pool: Pool) -> None:
@@ -34,13 +34,17 @@ def choose_classes(draft: Draft, pool: Pool) -> None:
 
 
 def names_show_positive(first: str, second: str) -> bool:
-    """Return whether the names of two classes show which is the finding: by their words, or as steps of one scale."""
+    """Return whether the names of two classes show which is the positive one.
+
+    They do if one is worded more positively ("tumour" and "normal"), or if they differ only in a number ("grade 1" and
+    "grade 2").
+    """
     scales = {re.sub(r"-?\d+(\.\d+)?", "", class_name(name)) for name in (first, second)}
     return len(scales) == 1 or _positivity(first, second) != _positivity(second, first)
 
 
 def _classes_at_sites(name: str, draft: Draft, pool: Pool) -> list[str]:
-    """Return each class in the spelling of the largest site that has it."""
+    """Return the classes of the target `name` at all sites, each in the spelling of the largest site that has it."""
     found: dict[str, str] = {}
     for site, statistics in pool.sites.items():
         target = statistics.target(name)
@@ -65,7 +69,7 @@ def _classes_at_sites(name: str, draft: Draft, pool: Pool) -> list[str]:
 
 
 def _ordered(classes: Iterable[str]) -> list[str]:
-    """Sort classes by name, and numbers by value. Of two, one that is named like a finding comes second."""
+    """Sort classes by name, and numbers by value. Of two classes, one with a name such as "malignant" comes second."""
     ordered = sorted(classes, key=_natural_order)
     if len(ordered) != 2:
         return ordered
@@ -80,7 +84,10 @@ def _natural_order(name: str) -> tuple[float, str]:
 
 
 def _positivity(name: str, other: str) -> int:
-    """Rate how much one of two classes is named like the finding."""
+    """Return a score that is positive for a class name such as "malignant", and negative for one such as "normal".
+
+    `other` is the name of the opposite class, so that "nofracture" is recognised as the negation of "fracture".
+    """
     key = class_name(name)
     denied = re.fullmatch(r"no(.+)", key)  # notumor, but not nodule
     is_denial = denied is not None and (denied[1] == class_name(other) or bool(_POSITIVE.fullmatch(denied[1])))

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 Size = tuple[int, ...]
 
 _SMALLEST_MAP = 4
-"""Voxels along an axis of the deepest feature map."""
+"""The fewest voxels that halving may leave along an axis of the deepest feature map."""
 
 # What is not a convolution, in multiply-adds of a forward pass that take as long on a CPU.
 _WORK_PER_FEATURE = 100
@@ -38,7 +38,7 @@ class Topology:
 
     @property
     def multiples(self) -> Size:
-        """What the lengths of a patch must be divisible by."""
+        """For each axis, the number by which a patch's length must be divisible: the product of all strides."""
         return tuple(math.prod(along) for along in zip(*self.strides, strict=True))
 
     def features(self, patch: Size, outputs: int) -> float:
@@ -82,7 +82,7 @@ class Topology:
 
 
 def plan_strides(patch: Size, spacing: Sequence[float], *, exact: bool) -> list[Size]:
-    """Halve the finest axes, stage by stage, until the feature maps are small.
+    """Return the strides of a U-Net's stages, each of which halves the finest axes until the feature maps are small.
 
     Args:
         patch: The size of a crop in voxels.

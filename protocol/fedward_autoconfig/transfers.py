@@ -9,13 +9,13 @@ from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.geometry import Geometry
 
 ASSUMED_STEP_S = 0.2
-"""The time of a training step at full effort. No GPU has been measured."""
+"""The assumed seconds for a training step at full effort. It is an estimate, and was not measured on a GPU."""
 ASSUMED_MBPS = 20
-"""The speed of a hospital's link in each direction."""
+"""The assumed speed of a hospital's link in each direction, in Mbit/s."""
 _LARGE_MODEL = 2_500_000
-"""With fewer parameters, an exact transfer takes less than four seconds."""
+"""The number of parameters from which updates are quantised. Fewer take under four seconds to send in float32."""
 _TRANSFER_SHARE = 0.1
-"""Transfers may take this share of the time in training steps."""
+"""Model transfers should take at most this share of the time that training steps take."""
 _FEWEST_ROUNDS = 60
 """Transfers never limit a job to fewer rounds than this, because the sites' models drift apart in long rounds."""
 _BYTES_UP_AND_DOWN = {"fp16": (2, 4), "bf16": (2, 2), "int8": (1.02, 1.02)}
@@ -23,7 +23,7 @@ _EXACT_BYTES = 4
 
 
 def choose_encoding(draft: Draft, geometry: Geometry) -> None:
-    """Choose `transport.encoding`. Every release that runs automatic jobs has int8 in both directions."""
+    """Set `transport.encoding` to int8 for a large model. Every site that can run an automatic job supports that."""
     if parameters := _large_model(draft, geometry):
         megabytes = _EXACT_BYTES * parameters / 1e6
         reason = f"an exact update has {megabytes:.0f} MB; rounding each round's change leaves a quarter of that"
