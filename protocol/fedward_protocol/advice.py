@@ -6,7 +6,10 @@ from typing import Self
 
 
 class Advice(str):
-    """The text "statement; remedy", for logs and conditions. A run's findings take its two parts."""
+    """A warning as the string "statement; remedy", whose two halves are also available as attributes.
+
+    Logs and conditions use the string. The report of a run shows the halves separately.
+    """
 
     statement: str
     remedy: str

@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_NBYTES = 1 << 20
-"""The most code in a job: what the API server accepts in a ConfigMap."""
+"""The most bytes of code that a job can carry, which is the size limit of a ConfigMap."""
 BUNDLE_FOLDER = "bundle"
 """Where a trainer writes the job's bundle, in its program's state folder."""
 

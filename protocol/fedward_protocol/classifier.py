@@ -1,4 +1,4 @@
-"""What follows from a plan for the built-in classifier. Hub, trainer and CLI all use it, so it needs no torch."""
+"""Shapes, classes, thresholds and checks of the built-in classifier, derived from a plan without importing torch."""
 
 from __future__ import annotations
 
@@ -66,12 +66,12 @@ class ScoredClass:
 
 
 def architecture_of(model: Model) -> Architecture:
-    """Return the arguments of a checked plan's network."""
+    """Return `model.network.args` of a classification job as an `Architecture`."""
     return Architecture.model_validate((model.network or Network()).args)
 
 
 def has_exact_head(plan: Plan) -> bool:
-    """Return whether a job fits a linear head with L-BFGS, whose memory is part of the model."""
+    """Return whether a job fits a linear head with L-BFGS, whose history is then stored as part of the model."""
     return plan.model.is_built_in and bool(plan.training.penalties)
 
 
@@ -115,14 +115,21 @@ def scored_classes(targets: Sequence[Target]) -> list[ScoredClass]:
 
 
 def thresholds_by_target(data: Data, thresholds: Mapping[str, float]) -> dict[int, float]:
-    """Convert thresholds by `ScoredClass.key` into thresholds by a target's position. Only binary targets have one."""
+    """Re-key decision thresholds from the name of the positive class to the index of its target in `data.targets`.
+
+    Only targets with two classes have a threshold.
+    """
     classes = classes_of(data)
     scored = [each for each in scored_classes(data.targets or ()) if len(classes[each.target]) == 2]
     return {each.target: thresholds[each.key] for each in scored if each.key in thresholds}
 
 
 def predicted_class(probabilities: Iterable[float], threshold: float | None) -> int:
-    """Return the position of a target's predicted class: the second from a threshold on, or else the most probable."""
+    """Return the index of the predicted class.
+
+    With a threshold, it is 1 if the second probability reaches the threshold, and otherwise 0. Without one, it is the
+    index of the highest probability.
+    """
     values = list(probabilities)
     return values.index(max(values)) if threshold is None else int(values[1] >= threshold)
 
@@ -149,7 +156,7 @@ def show_target(target: Target) -> str:
 
 
 def unused_fields(model: Model, training: Training) -> set[str]:
-    """Return the paths of the fields that have no effect on a linear head, which takes one step in a round."""
+    """Return the paths of the training fields that a classifier ignores because its backbone is frozen, if it is."""
     if not architecture_of(model).is_frozen:
         return set()
     of_steps = {"localEpochs", "batchSize", "amp", "cpuAmp", "cacheRate", "proximal", "warmupSteps", "mirror"}
@@ -158,7 +165,7 @@ def unused_fields(model: Model, training: Training) -> set[str]:
 
 
 def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[str, str]]:
-    """Yield each field of a classification job that cannot be followed, and what to do about it."""
+    """Yield the path of each invalid or contradictory field of a classification job, with cause and remedy."""
     yield from _target_conflicts(data)
     network = model.network or Network()
     if network.name != DINOV2:

@@ -1,4 +1,4 @@
-"""Where a training program crashed, as three values from fixed sets. The error's text could name a patient."""
+"""Report a training program's crash by exception type, file and line only, since its message could name a patient."""
 
 from __future__ import annotations
 
@@ -31,9 +31,12 @@ EXCEPTIONS = (
     "ValueError",
     "ZeroDivisionError",
 )
-"""The types that can leave a hospital. Any other one is reported as its nearest base class in this list."""
+"""The exception types that a site may report to the hub. Any other is reported as its nearest listed base class."""
 MOST_REPORTS = 3
-"""How often a place leaves a site in one job, over all attempts and including repeats. A repair may reveal another."""
+"""The most crash locations that a site sends to the hub in one job, over all attempts and including repeats.
+
+It is more than one because the program may crash elsewhere after a repair.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +51,12 @@ class CrashPlace:
         return f"{self.exception} in {self.file}, line {self.line}"
 
     def is_in(self, model: Model) -> bool:
-        """Return whether the type is in the list, and the job's code has this file and this line."""
+        """Return whether the exception type may be reported, and the job's code has this file and this line."""
         return self.exception in EXCEPTIONS and 1 <= self.line <= code_lines(model).get(self.file, 0)
 
 
 class CrashedError(RefusedError):
-    """A training program has failed at a known place."""
+    """A training program has crashed, and the exception type, file and line are known."""
 
     def __init__(self, detail: str, place: CrashPlace) -> None:
         super().__init__(Reason.TRAINING_FAILED, detail)
@@ -71,6 +74,6 @@ def code_lines(model: Model) -> dict[str, int]:
 
 
 def most_bits(model: Model) -> int:
-    """Return how many bits malicious code can send from one site in one job by choosing its places."""
+    """Return how many bits malicious code can leak from one site in one job by choosing how and where it crashes."""
     choices = len(EXCEPTIONS) * sum(code_lines(model).values())
     return math.ceil(MOST_REPORTS * math.log2(choices + 1))

@@ -1,10 +1,10 @@
 """The sizes of facebook/dinov2-small. A delivered bundle contains a copy of this file."""
 
 PATCH_SIDE = 14
-"""Pixels of the squares that the backbone divides a picture into."""
+"""The side length in pixels of the square patches that the vision transformer divides an image into."""
 WIDTH = 384
-"""Values of one of the backbone's tokens."""
+"""The embedding dimension of the vision transformer."""
 DEPTH = 12
-"""Blocks of the published backbone."""
+"""The number of transformer blocks in the published backbone."""
 COLOURS = 3
-"""Channels that the backbone takes at a time."""
+"""The number of input channels of the backbone."""

@@ -66,7 +66,7 @@ def is_full(error: BaseException) -> bool:
 
 @contextmanager
 def refusing_when_full() -> Iterator[None]:
-    """Turn the operating system's "no space left" into a refusal.
+    """Turn an OSError for a full disk within the `with` block into a RefusedError.
 
     Raises:
         RefusedError: STORAGE_FULL.

@@ -24,9 +24,9 @@ from fedward_protocol.plan.evaluation import TableText
 from fedward_protocol.reasons import Reason, RefusedError
 
 METADATA_KEY = "fedward-job-token-bin"
-"""The call metadata with a trainer's job token."""
+"""The gRPC metadata key under which a trainer sends its job token."""
 WORK_ORDER_KEY = "fedward-work-order-bin"
-"""The call metadata with the job token of a trainer of the first release, which called the token a work order."""
+"""The gRPC metadata key under which trainers of the first release send their job token."""
 
 MAX_ENVELOPE = 4096
 """Bytes of a signed job token at most: it travels in the headers of every call."""
@@ -34,13 +34,13 @@ MAX_ENVELOPE = 4096
 # Signed along with the token, so that a signature made by this key for another purpose can never pass as one.
 _PURPOSE = b"fedward job token 1\n"
 _PURPOSES = {"token": _PURPOSE, "order": b"fedward work order 1\n"}
-"""The prefix that is signed with a token, by the key under which the envelope holds the token's text."""
+"""The bytes that precede a token's text when it is signed, by the JSON key that holds the text in the envelope."""
 
 Federation = Annotated[str, Field(pattern=r"^[a-z0-9.-]{1,253}$")]
 Attempt = Annotated[int, Field(ge=1)]
 
 Export = Literal["casesPerSecond", "gpuUtilisation"]
-"""A number on a trainer's progress that a hospital may let the hub see, and by default does not."""
+"""A measurement of a trainer's speed that is sent to the hub only if the hospital's policy allows it."""
 
 
 class Budget(Frozen):
@@ -102,7 +102,7 @@ class Approval(Frozen):
 
 
 class TokenSubject(Frozen):
-    """The owner of a token. Trainers read only these fields, so they can also read tokens of later versions."""
+    """The fields of a job token that a trainer reads. Others are ignored, so later versions' tokens can be read too."""
 
     model_config = ConfigDict(extra="ignore")
 
@@ -114,7 +114,10 @@ class TokenSubject(Frozen):
 
 
 class JobToken(Frozen):
-    """One trainer's permission: this plan, this attempt, at this site, on this dataset, towards this aggregator."""
+    """The site operator's permission for one trainer to work on one attempt of a job.
+
+    It names the plan, site, data set and aggregator, and carries the limits of the hospital's policy for the gateway.
+    """
 
     token_id: Annotated[str, Field(min_length=1, max_length=64)]
     federation: Federation
@@ -142,13 +145,13 @@ class JobToken(Frozen):
     exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
     """The measures of the trainer's throughput that the gateway may send to the hub."""
     crash_place: bool = Field(False, exclude_if=lambda value: not value)
-    """Whether the policy lets the gateway send the place at which the job's code crashed."""
+    """Whether the gateway may report the exception type, file and line of a crash in the job's code to the hub."""
     approval: Approval | None = Field(None, exclude_if=lambda value: value is None)
     bandwidth: Bandwidth | None = Field(None, exclude_if=lambda value: value is None)
     keep_models: int | None = Field(None, ge=0, exclude_if=lambda value: value is None)
     """How many delivered models the gateway keeps; its default if None."""
     keep_case_scores: bool = Field(False, exclude_if=lambda value: not value)
-    """Whether the gateway keeps the trainer's table of single cases with the model."""
+    """Whether the gateway stores the trainer's table of per-case scores beside the delivered model."""
     initial_job: Name | None = Field(None, exclude_if=lambda value: value is None)
     """The job in the same namespace whose model this one continues."""
     not_before: AwareDatetime
@@ -169,7 +172,7 @@ class _WorkOrder(JobToken):
 
 
 def sign(token: JobToken, key: Ed25519PrivateKey) -> bytes:
-    """Return the envelope: JSON that holds the token's text and the signature over it.
+    """Sign a job token, and return its envelope: JSON that holds the token's text and the signature over it.
 
     Raises:
         ValueError: the token is too long for a call's metadata; shorten the patterns of the required filters.
@@ -212,10 +215,10 @@ def verify(envelope: bytes, key: Ed25519PublicKey, now: datetime, site: str) -> 
 
 
 def read(envelope: bytes) -> TokenSubject:
-    """Return the bearer named in an envelope, without verifying its signature.
+    """Return the job and site that a signed job token names, without verifying its signature.
 
-    For the trainer, which has its own token but no key. Other fields are ignored: only the gateway reads them, and it
-    has the operator's version.
+    This is for the trainer, which has its own token but no key. Other fields are ignored, because only the gateway
+    needs them.
 
     Raises:
         RefusedError: JOB_TOKEN_MALFORMED.
@@ -228,7 +231,7 @@ def read(envelope: bytes) -> TokenSubject:
 
 
 def _open_envelope(envelope: bytes) -> tuple[str, bytes, bytes]:
-    """Return the key of `_PURPOSES`, the text and the signature."""
+    """Split a signed token into its JSON key ("token" or "order"), its text and its signature, without verifying it."""
     if len(envelope) > MAX_ENVELOPE:
         raise RefusedError(Reason.JOB_TOKEN_MALFORMED, f"longer than {MAX_ENVELOPE} bytes")
     try:

@@ -21,7 +21,7 @@ SCORES = "scores.json"
 CASES = "cases.csv"
 LABELS = "label-check.json"
 LABELS_PAGE = "labels.html"
-"""The page that the command line renders from the file `LABELS`. The gateway does not store it."""
+"""The file name of the HTML page that the command line renders from label-check.json. The gateway does not store it."""
 
 FILES = (PLAN, MODEL, LOCAL, SCORES, CASES, LABELS)
 """The files that a kept model can have. The site's trainer adds the last four, which are not sent to the hub."""
@@ -31,7 +31,7 @@ Probability = Annotated[float, Field(ge=0, le=1)]
 
 
 class _Stored(Frozen):
-    """Ignores the fields of later releases, so that a rollback loses no model."""
+    """The base of the stored records. It ignores unknown fields, so that a downgrade loses no model."""
 
     model_config = ConfigDict(extra="ignore")
 
@@ -95,7 +95,7 @@ class Listing(_Stored):
 
 
 def list_models(store: Path) -> Listing:
-    """Read a store, which has a folder for each job, named by the digest of its plan."""
+    """List the models that a site keeps in the folder `store`, which has a sub-folder with a receipt for each job."""
     receipts = []
     unreadable = []
     for path in sorted(store.glob(f"*/{RECEIPT}")):

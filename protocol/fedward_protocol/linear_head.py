@@ -27,25 +27,34 @@ MEAN = "features.running_mean"
 SQUARES = "squares.running_mean"
 """The mean of the features' squares; unlike a variance, it can be averaged over sites."""
 GRADIENT = "solver.gradient"
-"""A site submits its own gradient here, and receives the mean over all sites' cases."""
+"""The tensor in which a site submits its gradient, and receives the mean gradient over all sites' cases."""
 
 KEPT = slice(None, None, 4)
-"""The features whose rounded statistics stay. The others get a mean of 0 and one common variance."""
+"""Selects every fourth feature, whose mean and variance a delivered head keeps in rounded form.
+
+The other features get a mean of 0 and one common variance.
+"""
 _STEP = 2
-"""Means are rounded to multiples of about so many standard deviations."""
+"""The features' means are rounded to multiples of about this many standard deviations."""
 _USUAL_LIMIT = 2.5
-"""Rounding adds to every scan's distance. The variances grow so that a scan at this distance keeps it."""
+"""The mean squared z-score of a scan's features that rounding leaves unchanged.
+
+Rounded means move all scans further from the mean, so the variances are enlarged to make up for it at this value.
+"""
 _LEAST_VARIANCE = 1e-3
 """The floor of a feature's variance, so that a constant feature is not divided by its rounding errors."""
 
 
 def variances_of(tensors: Tensors) -> NDArray[np.float32]:
-    """Return the variances with which a head that is not private scales its features."""
+    """Return the variances by which a linear head without differential privacy standardises its features."""
     return np.maximum(tensors[SQUARES] - np.square(tensors[MEAN]), _LEAST_VARIANCE)
 
 
 def describes_scans(tensors: Tensors) -> bool:
-    """Return whether such a head has the exact or rounded means of scans. A privacy filter can destroy them."""
+    """Return whether a linear head's stored feature means are those of real scans, exact or rounded.
+
+    They are not before training, or if a privacy filter has distorted them.
+    """
     # Each case's features have a mean square of 1, and so has any exact mean of them.
     is_mean = is_rounded(tensors) or math.isclose(_mean(tensors[SQUARES]), 1, abs_tol=1e-4)
     return is_mean and bool(tensors[MEAN].any())
@@ -63,7 +72,10 @@ def has_exact_statistics(tensors: Tensors) -> bool:
 
 
 def is_rounded(tensors: Tensors) -> bool:
-    """Return whether a head that is not private has statistics of no other features than `KEPT`."""
+    """Return whether a linear head's feature statistics have been rounded for delivery.
+
+    All features except every fourth then have a mean of 0 and one common variance.
+    """
     means, squares = (np.delete(tensors[name], KEPT) for name in (MEAN, SQUARES))
     return not means.any() and len(np.unique(squares)) <= 1
 

@@ -97,7 +97,7 @@ def _log_thread(log: logging.Logger, died: Any) -> None:
 
 
 def invalid_settings(environ: Mapping[str, str]) -> list[str]:
-    """Return what is wrong with the settings in an environment."""
+    """Return a message for each of the environment variables for log format and level that has an invalid value."""
     return [
         f"{name} is {environ[name]!r}; set it to one of {', '.join(choices)}"
         for name, choices in _SETTINGS.items()

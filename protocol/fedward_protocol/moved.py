@@ -114,9 +114,9 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_protocol.statistics": "fedward_protocol.datasets.statistics",
     "fedward_protocol.summaries": "fedward_protocol.scores.summaries",
 }
-"""Each released module with its place today, or with the modules into which it was split.
+"""Maps the old name of each moved module to its new name, or to the modules into which it was split.
 
-The row of a package also covers those of its modules that have no row of their own.
+The entry of a package also covers those of its modules that have no entry of their own.
 """
 
 

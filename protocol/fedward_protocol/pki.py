@@ -341,7 +341,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """Parsed credentials."""
+    """A certificate and its key in PEM, together with the parsed X.509 certificate and the identity that it names."""
 
     credentials: Credentials
     x509: x509.Certificate

@@ -1,4 +1,4 @@
-"""When a model carries the profiles of `training.predictionChecks`. Hub, trainer and review follow the same rule."""
+"""Decide whether a model stores profiles: statistics of its scans, with which prediction flags doubtful results."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, PROFILES
 
 POOR_DICE = 0.7
-"""A result with a lower Dice is a failure that the confidence should find."""
+"""A prediction with a lower Dice counts as a failure, which the model's confidence should have flagged."""
 
 COVARIANCE_WARNING = (
     "this model has the scan profile of version 0.5, with which anyone who has a scan can tell whether it was used for "
@@ -17,7 +17,7 @@ COVARIANCE_WARNING = (
 
 
 def conflicts(plan: Plan) -> Iterator[str]:
-    """Yield why a job cannot have the profiles that it asks for, each time with the remedy."""
+    """Yield each reason why a job's `training.predictionChecks` conflicts with its other settings, with the remedy."""
     if not (plan.training.prediction_checks and plan.rounds.count):
         return
     if plan.training.differential_privacy or plan.evaluation.noise:
@@ -27,13 +27,16 @@ def conflicts(plan: Plan) -> Iterator[str]:
 
 
 def sends_profiles(plan: Plan) -> bool:
-    """Return whether the sites' updates have profiles. With a conflict they have none, whatever the hub has planned."""
+    """Return whether the sites add statistics of their scans to their updates, for `training.predictionChecks`.
+
+    They do not if that setting conflicts with another one, even if the hub has put it into the plan.
+    """
     is_wanted = plan.model.is_built_in and plan.training.prediction_checks and plan.rounds.count
     return bool(is_wanted) and not any(conflicts(plan))
 
 
 def why_uncalibrated(plan: Plan) -> str:
-    """Return why a model lacks a usable profile, as a clause that can follow "because"."""
+    """Return why a model has no usable statistics of its training scans, as a clause that can follow "because"."""
     if plan.training.differential_privacy:
         return "a job with differential privacy releases no profile of its scans"
     if not plan.training.prediction_checks:

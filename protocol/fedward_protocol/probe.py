@@ -1,4 +1,4 @@
-"""What follows from a plan for a segmentation with a DINOv2Probe. Hub, trainer and CLI use it, so it needs no torch."""
+"""The settings that do not fit a DINOv2Probe, a segmentation network that trains a linear head on frozen features."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ FIELDS_OF_STEPS = (
     "training.optimizer.name",
     "training.optimizer.weightDecay",
 )
-"""The fields that configure steps on random crops. A probe instead takes one step in a round, on fixed features."""
+"""The fields that configure steps on random crops. A DINOv2Probe instead takes one step a round on fixed features."""
 
 
 def unused_fields(model: Model) -> set[str]:
-    """Return the paths of the fields that have no effect on a segmentation's network."""
+    """Return the paths of the training fields that a DINOv2Probe ignores; none for any other network."""
     return {*FIELDS_OF_STEPS, "training.mirror", "training.amp"} if model.is_probe else set()
 
 
 def conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:
-    """Yield each field that a probe cannot follow, and what to do about it."""
+    """Yield the path of each field whose value does not work with a DINOv2Probe, with cause and remedy."""
     if not (model.network and model.is_probe):
         return
     if model.network.pretrained != DINOV2_SMALL.name:

@@ -17,7 +17,7 @@ from prometheus_client.exposition import ThreadingWSGIServer
 
 
 class ProbesError(OSError):
-    """The probes cannot be served; the message says what to do."""
+    """The HTTP server for health probes and metrics cannot listen on its address; the message says what to do."""
 
 
 @contextlib.contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 UPDATE_REFUSED = "UpdateRefused"
-"""The finding about an update that was left out of the model. It is no `Reason`, because no site receives it."""
+"""The code that reports an update that the aggregator left out. It is not a `Reason`, because no site receives it."""
 
 
 class Reason(StrEnum):
@@ -78,7 +78,7 @@ class Reason(StrEnum):
 
     @property
     def first_code(self) -> str:
-        """The code in the first release, which called job tokens work orders."""
+        """This code as peers of the first release spell it, with "WorkOrder" in place of "JobToken"."""
         return self.value.replace("JobToken", "WorkOrder")
 
 

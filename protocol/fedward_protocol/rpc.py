@@ -183,7 +183,7 @@ def from_message(message: pb.Refusal) -> RefusedError:
 
 
 def crash_place(failure: pb.Refusal, model: Model) -> CrashPlace | None:
-    """Return the place in a site's failure, if it has one that fits the job's code."""
+    """Return the exception type, file and line in a site's failure message, if they fit the job's code."""
     place = CrashPlace(failure.crash.exception, failure.crash.file, failure.crash.line)
     return place if failure.reason == Reason.TRAINING_FAILED and place.is_in(model) else None
 
@@ -196,7 +196,10 @@ def status_of(reason: Reason) -> grpc.StatusCode:
 async def abort(
     context: grpc.aio.ServicerContext[Any, Any], error: RefusedError, *, code: str | None = None
 ) -> NoReturn:
-    """End a call with a refusal's status, detail and code, or another `code`; this raises, as gRPC's own abort does."""
+    """End a gRPC call with the status and detail of `error`. Like gRPC's own abort, this always raises.
+
+    The trailing metadata carries the error's reason code, or `code` if that is given.
+    """
     trailing = ((REASON_KEY, code or error.reason.value),)
     await context.abort(status_of(error.reason), error.detail[:_LONGEST_DETAIL], trailing)
     raise AssertionError("abort always raises")

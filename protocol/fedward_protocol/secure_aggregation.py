@@ -32,29 +32,33 @@ MOST_SAMPLES = 1024
 """The most training cases with which a site is weighted, if the plan has no `weightCap`."""
 
 SHARED_NOISE_EXPONENT = 6
-"""With shared noise, every tensor's range is 2 to this power. A hub that chose the range could round the noise away."""
+"""With shared noise, all tensors have the fixed-point range ±2 to this power.
+
+It is a constant, because a hub that could choose the range could have the noise rounded away.
+"""
 
 _PRIME = 2**521 - 1
 _SECRET_NBYTES = 32
 _WORDS_PER_BLOCK = 4  # of AES
 _HEADROOM = 3
-"""An update may change a tensor by 2³ times its largest value."""
+"""A tensor's fixed-point range is about 2 to this power times the tensor's largest magnitude."""
 
 
 def weight_cap(plan: Plan) -> int:
-    """Return the largest number of cases that a site counts for."""
+    """Return the cap on a site's weight in secure aggregation, as a number of training cases."""
     return plan.training.weight_cap or MOST_SAMPLES
 
 
 def round_context(plan: Plan, attempt: int, round_number: int) -> bytes:
-    """Return what keys, masks and signatures of a round are bound to."""
+    """Return the bytes that identify a job's attempt and round, to which keys, masks and signatures are bound."""
     return b"fedward secure aggregation 1\n" + plan.digest() + f"{attempt}/{round_number}\n".encode()
 
 
 def update_context(context: bytes, model_digest: bytes, ranges: Sequence[int]) -> bytes:
-    """Return what the masks between two sites are bound to.
+    """Extend a round's `context` by the model's digest and the fixed-point ranges, for deriving pairwise masks.
 
-    Otherwise the hub could send different models or ranges, so that only one site's update is not zero.
+    Masks then cancel only between sites that received the same model and ranges. Otherwise the hub could send different
+    ones, so that only one site's update is not zero.
     """
     return context + model_digest + str(list(ranges)).encode()
 
@@ -119,7 +123,7 @@ def pairwise(site: str, private: bytes, others: Mapping[str, bytes], context: by
 
 
 def exponents(model: TensorFile, plan: Plan | None = None) -> list[int]:
-    """Return for each tensor the power of two that no value of an update may exceed."""
+    """Return for each tensor the exponent e of its fixed-point range: an update's values must lie within ±2^e."""
     layout = model.layout.encoded("fp32")
     private = plan.training.differential_privacy if plan else None
     if private and private.shared_noise:
@@ -134,7 +138,7 @@ def exponents(model: TensorFile, plan: Plan | None = None) -> list[int]:
 
 
 def resolution(plan: Plan, exponent: int) -> float:
-    """Return the step to which the values of a site that counts for `weight_cap` are rounded."""
+    """Return the quantisation step of a tensor with the range ±2^`exponent`, at a site with the largest weight."""
     return 2.0 ** (exponent - 31) * len(plan.training_sites)
 
 
@@ -155,11 +159,11 @@ class FixedPoint:
         self._starts = dict(zip(self._units, starts, strict=False))
 
     def word(self, name: str, start: int) -> int:
-        """Return the place of a tensor's element in the vector."""
+        """Return the index in the masked vector of element `start` of the tensor `name`."""
         return int(self._starts[name]) + start
 
     def encode(self, name: str, values: Values, samples: int) -> Words:
-        """Return values × samples as integers.
+        """Encode a block of the tensor `name` as fixed-point integers, weighted by the site's number of `samples`.
 
         Raises:
             RefusedError: FILTER_FAILED, the sum could overflow.
@@ -179,7 +183,7 @@ class FixedPoint:
 
 
 def word(number: int) -> Words:
-    """Return a vector of one word."""
+    """Return `number` as an array of one uint32, to which masks can be applied."""
     return np.array([number], np.uint32)
 
 

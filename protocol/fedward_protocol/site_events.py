@@ -17,7 +17,10 @@ _PURPOSE = b"fedward site event 1\n"
 
 COHORT_KEY_ID = "cohort-key-id"
 RESTORED = "restored"
-"""Files that the operator publishes beside its public key: the id of the key of pseudonyms, and a mark of a restore."""
+"""The names of two files that the operator publishes beside its public key.
+
+The first holds the ID of the key for pseudonyms. The second exists if the site was restored from a backup.
+"""
 
 EventName = Literal[
     "approved", "declined", "withdrawn", "decline_lifted", "rejected", "statistics", "erased", "retention", "policy"

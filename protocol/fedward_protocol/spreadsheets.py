@@ -52,12 +52,15 @@ def decode_text(content: bytes) -> str:
 
 
 def csv_text(rows: Iterable[Iterable[object]]) -> str:
-    """Return rows as CSV. Give numbers as numbers, because every text passes through `cell`; None is left empty."""
+    """Return rows as CSV, with an apostrophe before text that a spreadsheet would run or convert.
+
+    Pass numbers as numbers, so that they get no apostrophe. None becomes an empty cell.
+    """
     return _write(map(cell, row) for row in rows)
 
 
 def exact_csv_text(rows: Iterable[Iterable[object]]) -> str:
-    """Return rows as CSV for programs, which join them by name: only text that could run as a formula is protected."""
+    """Return rows as CSV for other programs. Only text that could run as a formula gets a leading apostrophe."""
 
     def protected(value: object) -> object:
         is_formula = isinstance(value, str) and _FORMULA.match(value) and not _NUMBER.fullmatch(value)
@@ -67,13 +70,19 @@ def exact_csv_text(rows: Iterable[Iterable[object]]) -> str:
 
 
 def requote(text: str) -> str:
-    """Return another program's CSV with `cell` applied to each text that is no number and not yet protected."""
+    """Rewrite another program's CSV with an apostrophe before text that a spreadsheet would run or convert.
+
+    Numbers, and cells that already begin with an apostrophe, stay unchanged.
+    """
     csv.field_size_limit(max(len(text), csv.field_size_limit()))
     return copied_csv(csv.reader(io.StringIO(text)))
 
 
 def copied_csv(rows: Iterable[Iterable[str]]) -> str:
-    """Return cells that were read from a table as CSV, protected as by `requote`."""
+    """Return rows that were read from a CSV file as CSV, with an apostrophe before text that a spreadsheet would alter.
+
+    Numbers, and cells that already begin with an apostrophe, stay unchanged.
+    """
 
     def protect(value: str) -> object:
         return value if value.startswith("'") or _NUMBER.fullmatch(value) else cell(value)

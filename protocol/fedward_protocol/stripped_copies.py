@@ -1,4 +1,4 @@
-"""The link between a model as the hub announced it, and its copy without the statistics that show who trained it.
+"""Strip a model of the statistics that reveal who trained it, and link the stripped copy to its original.
 
 Job status, audit logs and cohorts have the SHA-256 of the original, and people hold the copy. So the copy's header
 names its original, and a site computes the copy's SHA-256 from the original that it keeps.
@@ -22,26 +22,30 @@ _CHECKSUM = "fedward.tensors_sha256"
 
 
 def has_solver(names: Collection[str]) -> bool:
-    """Return whether these are the tensors of a linear head with its solver's memory."""
+    """Return whether these tensor names are those of a linear head that still has the state of its L-BFGS solver."""
     return GRADIENT in names and all(name.startswith((*HEAD_TENSORS, *PROFILES)) for name in names)
 
 
 def stripped_head(tensors: Tensors) -> Tensors:
-    """Return a linear head without its solver's memory and its exact statistics; any other model as it is."""
+    """Return a linear head without its L-BFGS state and with rounded feature statistics; any other model unchanged."""
     if has_solver(tensors):
         tensors = {name: values for name, values in tensors.items() if not name.startswith(SOLVER)}
     return with_rounded_statistics(tensors)
 
 
 def header_of_copy(tensors: Tensors, original: str) -> dict[str, str]:
-    """Return the metadata of a stripped copy with these tensors, given the SHA-256 of its original."""
+    """Return the safetensors metadata for a model without its patient statistics: its checksum and `original`.
+
+    `original` is the SHA-256 of the model from which the statistics were removed.
+    """
     return {_ORIGINAL: original, _CHECKSUM: digest_tensors(tensors)}
 
 
 def original_digest(weights: Path) -> str | None:
-    """Return the SHA-256 of the original that a stripped copy names; None for any other file, or a damaged one.
+    """Return the SHA-256 of the model from which a weights file was made by removing its patient statistics.
 
-    This detects damage and a mix-up. It cannot detect a forgery, because whoever writes a file writes its header.
+    Return None for any other file, or a damaged one. This detects damage and a mix-up. It cannot detect a forgery,
+    because whoever writes a file writes its header.
     """
     try:
         model = TensorFile(weights)
@@ -53,7 +57,7 @@ def original_digest(weights: Path) -> str | None:
 
 
 def digests_of_copies(store: Path) -> dict[str, str]:
-    """Return the SHA-256 of the stripped copy of each linear head that a site keeps, by that of the original."""
+    """Map the SHA-256 of each linear head in a site's model store to that of its version without patient statistics."""
     found = {}
     for receipt in list_models(store).models:
         with suppress(OSError, RefusedError):

@@ -1,4 +1,4 @@
-"""The built-in tasks. Code that differs between tasks takes its values from a row of this table."""
+"""The built-in tasks. Code that differs between tasks reads the differences from their `BuiltInTask`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ class BuiltInTask:
         program: The module of the task's training program.
         default_metric: The metric that selects the delivered model, unless the job names another one.
         shares_noise: Whether a private update is linear in one noisy sum over all patients, so sites can share noise.
-        noisy_metrics: The metrics that can leave with `evaluation.noise`, because one patient's part is bounded.
+        noisy_metrics: The metrics that can leave with `evaluation.noise`, because one patient's effect on them is
+            bounded.
         has_targets: Whether the task predicts the columns that `data.targets` names.
         has_regions: Whether the task scores each of `data.regions` apart.
         noun: The word for the task's model in messages.
@@ -41,7 +42,7 @@ class BuiltInTask:
 
     @property
     def name_in_plans(self) -> TaskName | None:
-        """The value of a plan's `model.task`. Version 0.2 had one task, and its sites refuse a plan with that field."""
+        """The value of `model.task` in a plan: None for segmentation, as sites of version 0.2 refuse that field."""
         return None if self is SEGMENTATION else self.name
 
 

@@ -35,14 +35,17 @@ BLOCK = 262_144
 """Elements in a block: 1 MiB of fp32, which stays in a core's cache."""
 
 MAX_HEADER = 8 << 20
-"""Bytes of a header at most: some 60,000 tensors."""
+"""The largest accepted safetensors header in bytes, which is enough for some 60,000 tensors."""
 
 LARGEST_COMPONENT_VOTES = "largest_component_votes"
-"""The tensor of the built-in task that has the sites' votes on `training.largestComponent`."""
+"""The tensor in which sites vote, for each region, on keeping only the largest connected component of predictions."""
 LEAST_MAJORITY = 1e-3
-"""Averaged votes count as in favour above this. A tie leaves the rounding errors of encodings and masks."""
+"""The sites' mean vote counts as a majority above this value. It is not 0, because a tie leaves rounding errors."""
 STATISTICS = (".running_mean", ".running_var", LARGEST_COMPONENT_VOTES, *PROFILES)
-"""Normalisation layers' buffers, votes and profiles. They are averaged only: a step could make a variance negative."""
+"""The name endings of tensors that hold statistics instead of weights, such as the buffers of batch normalisation.
+
+The server only averages them, because a step of its optimiser could make a variance negative.
+"""
 
 Values = NDArray[np.float32]
 Dtype = Literal["F32", "F16"]
@@ -171,7 +174,7 @@ class Layout:
 
     @cached_property
     def update_layouts(self) -> tuple[Layout, ...]:
-        """The layouts that a whole update of this model may have."""
+        """The safetensors headers that a valid update of this model may have, in fp32 and in fp16."""
         return tuple(lay_out(self, each) for lay_out in (Layout.encoded, _with_named_encoding) for each in _DTYPES)
 
     @property
@@ -182,7 +185,7 @@ class Layout:
 
     @property
     def has_room_for_covariance(self) -> bool:
-        """Whether the model has the scan profile of version 0.5."""
+        """Whether the model's tensor of scan statistics has room for a covariance matrix, as in version 0.5."""
         return SCAN_PROFILE in self.offsets and self.spec(SCAN_PROFILE).size == COVARIANCE_PROFILE_LENGTH
 
     def spec(self, name: str) -> TensorSpec:
@@ -190,7 +193,7 @@ class Layout:
         return self._by_name[name]
 
     def encoded(self, encoding: Encoding) -> Layout:
-        """Return the layout of an update of this model."""
+        """Return the layout of an update of this model: a safetensors file with the same tensors in fp32 or fp16."""
         return Layout.of(TensorSpec(spec.name, _DTYPES[encoding], spec.shape) for spec in self.specs)
 
 
@@ -316,7 +319,7 @@ def read_tensors(path: Path) -> dict[str, Values]:
 
 
 def has_covariance(tensors: Mapping[str, NDArray[np.floating]]) -> bool:
-    """Return whether a model has the covariance of version 0.5, which shows whose scans trained it."""
+    """Return whether a model holds a covariance matrix of its training scans, which reveals whose scans they were."""
     return SCAN_PROFILE in tensors and bool(tensors[SCAN_PROFILE][SCAN_PROFILE_LENGTH:].any())
 
 
@@ -345,7 +348,7 @@ def largest_update_nbytes(model: Layout) -> int:
 
 
 def _with_named_encoding(model: Layout, encoding: Encoding) -> Layout:
-    """Return the layout of an update as the first release wrote it."""
+    """Return the layout of an update whose header names its encoding, as sites of the first release send it."""
     specs = (TensorSpec(spec.name, _DTYPES[encoding], spec.shape) for spec in model.specs)
     return Layout.of(specs, {"fedward.encoding": encoding})
 
@@ -379,7 +382,7 @@ def check_finite(update: TensorFile) -> None:
 
 
 CHUNK = 1 << 20
-"""Bytes of the file in a chunk; the last one is shorter."""
+"""The number of a file's bytes in each chunk of a transfer. The last chunk may be shorter."""
 
 Compression = Literal["none", "zstd"]
 
@@ -407,7 +410,10 @@ def update_part(chunk: bytes) -> bytes:
 
 
 def _append(message: bytes, data: bytes) -> bytes:
-    """Append field 2, which is `Chunk.data` and `UpdatePart.chunk`; protobuf takes ten times as long for a chunk."""
+    """Append `data` to a serialised message as its protobuf field 2, which is `Chunk.data` or `UpdatePart.chunk`.
+
+    For a whole chunk, this is ten times as fast as the protobuf library.
+    """
     length = len(data)
     return b"".join((message, b"\x12", bytes((length & 127 | 128, length >> 7 & 127 | 128, length >> 14)), data))
 

@@ -23,9 +23,9 @@ def window_count(length: int, size: float, overlap: float) -> int:
 
 
 def fitted_size(length: int, patch: int) -> int:
-    """Return the smallest side with which the fewest windows cover a length.
+    """Return the side of the sliding window that covers `length` with the fewest windows; the smallest if several do.
 
-    It is at least that of the patch, because smaller windows gave clearly worse outlines.
+    It is at most 1.5 times `patch`, and at least `patch`, because smaller windows gave clearly worse outlines.
     """
     sizes = range(patch, int(_MOST_GROWTH * patch) + 1, _MULTIPLE)
     return min(sizes, key=lambda size: window_count(length, size, FITTED_OVERLAP))

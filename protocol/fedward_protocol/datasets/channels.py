@@ -29,10 +29,10 @@ def is_ct(channel: str) -> bool:
 
 
 def may_be_missing(absent: Collection[str], own: Collection[str], wanted: Collection[str]) -> bool:
-    """Return whether a data set with its `own` channels just lacks some of the `wanted` ones.
+    """Return whether a data set simply lacks the `absent` channels, rather than having them under other names.
 
-    If it has another channel instead, that may be the same under another name. Colours are never missing, and
-    channels that are only numbered do not show which one is.
+    That is so if its `own` channels are a proper subset of the `wanted` ones. The result is False if an absent channel
+    is a colour or has a generic name such as "image" or "channel_1", which does not identify a sequence.
     """
     is_unnamed = any(re.fullmatch(r"red|green|blue|.*_\d+|image", name) for name in absent)
     return not is_unnamed and set(own) < set(wanted)

@@ -15,7 +15,7 @@ LONGEST_NAME = 64
 
 ABSENT = "0"
 PRESENT = "1"
-"""`ABSENT` and `PRESENT` are the classes of a finding from a column that lists several findings in a cell."""
+"""The class of a case that has a finding, if a table's cell lists several findings. Other cases have the class "0"."""
 
 Wanted = Mapping[str, Sequence[str]]
 """The classes of each target of a job. Without classes, a target has those that the data set has."""

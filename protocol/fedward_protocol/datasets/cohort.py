@@ -24,7 +24,7 @@ MOST_NBYTES = 64 << 20
 """The largest stored cohort: several hundred thousand cases."""
 
 Part = Literal["training", "validation", "test", "unused"]
-"""A case's split in a cohort. An unused case was there at the start, but was unreadable, a copy, or left out."""
+"""A case's split in a cohort. An unused case existed at the start, but was unreadable, a duplicate, or left out."""
 USED_PARTS: tuple[Part, ...] = ("training", "validation", "test")
 
 Pseudonym = Annotated[str, Field(pattern=r"^([0-9a-f]{16})?$")]
@@ -32,7 +32,7 @@ Count = Annotated[int, Field(ge=0, le=100_000_000)]
 
 
 def pseudonym(key: bytes, name: str) -> str:
-    """Return the keyed hash of a name or a digest; empty for an empty one."""
+    """Return a name's or digest's HMAC under `key` as 16 hex digits, or an empty string if the name is empty."""
     text = unicodedata.normalize("NFC", name).encode(errors="surrogatepass")
     return hmac.digest(key, text, "sha256")[:8].hex() if name else ""
 
@@ -60,7 +60,7 @@ class Member:
     has_left: bool = False
 
     def without_fingerprints(self) -> Member:
-        """Return the member without `image` and `label`. With the key, a label's fingerprint shows its class."""
+        """Return the member without the hashes of its scans and labels, which reveal its class to a key holder."""
         return replace(self, image="", label="")
 
 
@@ -106,7 +106,7 @@ class Cohort:
         return _COHORT.dump_json(self, exclude_defaults=True)
 
     def digest(self) -> str:
-        """Return the SHA-256 of the members, which changes when a patient leaves."""
+        """Return the SHA-256 of the key's ID and the members. It changes when a patient opts out."""
         return hashlib.sha256(Cohort(self.key, self.members).to_json()).hexdigest()
 
     def cases(self, part: Part) -> int:
@@ -119,13 +119,13 @@ class Cohort:
         return len(self.departed())
 
     def patients_with(self, pseudonyms: Iterable[str]) -> frozenset[str]:
-        """Return the patients who have one of these pseudonyms, or else a case with it."""
+        """Return the pseudonyms of the patients meant by `pseudonyms`, each of which may be a patient's or a case's."""
         owners = {member.case: member.patient for member in self.members}
         owners |= {member.patient: member.patient for member in self.members}
         return frozenset(owners[each] for each in pseudonyms if each in owners)
 
     def departed(self) -> frozenset[str]:
-        """Return the pseudonyms of the patients who have left."""
+        """Return the pseudonyms of the patients who have opted out since the job's start."""
         return frozenset(member.patient for member in self.members if member.has_left)
 
     def without_fingerprints(self, patients: Container[str]) -> Cohort:
@@ -134,7 +134,7 @@ class Cohort:
         return replace(self, members=tuple(members))
 
     def follows(self, before: Cohort) -> bool:
-        """Return whether this has the same members and split as before, except that more patients may have left."""
+        """Return whether this cohort has the same members and split as `before`, except for further opt-outs."""
         if self.key != before.key or len(self.members) != len(before.members):
             return False
         pairs = zip(self.members, before.members, strict=True)
@@ -142,7 +142,11 @@ class Cohort:
         return all(now in (then, replace(then, has_left=True)) for now, then in bare)
 
     def updated_by(self, found: Cohort) -> Cohort:
-        """Return this cohort with the departures and changes of `found`. No erased fingerprint comes back."""
+        """Return `found`, the cohort that a training program has just reported, merged with this stored one.
+
+        Members keep their stored hashes of scans and labels, so an erased hash never comes back. Patients who have
+        opted out in `found` lose theirs.
+        """
         pairs = zip(self.members or found.members, found.members, strict=True)
         members = tuple(replace(then, has_left=now.has_left) for then, now in pairs)
         return replace(found, members=members).without_fingerprints(found.departed())
@@ -180,7 +184,7 @@ class CohortRecord(Frozen):
 
 
 class PatientUse(Frozen):
-    """How one job has used one patient."""
+    """A patient's split and number of cases in one job's cohort, and whether they have opted out since."""
 
     record: CohortRecord
     part: Part

@@ -80,7 +80,7 @@ def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Co
 
 
 def listed(names: Iterable[str], most: int = 5, separator: str = ", ") -> str:
-    """Join the first names, and count the others."""
+    """Join the first `most` names, and end with "and 3 more" if there are others."""
     everything = list(names)
     shown = separator.join(everything[:most])
     return shown if len(everything) <= most else f"{shown} and {len(everything) - most} more"

@@ -1,6 +1,7 @@
-"""Find a column of a table by which some patient does not consent.
+"""Detect a consent column in a data set's tables in which some patient's consent is missing or refused.
 
-Such a column stops the site, and is never followed: what an empty cell or a "2" means differs between hospitals.
+Such a column keeps the site from using the data set. It is never used to select patients, because the meaning of an
+empty cell or a "2" differs between hospitals.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ _MOST_LINES_ABOVE_HEADER = 30
 
 
 def dissent_in_file(path: Path) -> str | None:
-    """Apply `dissent_in` to a CSV or TSV file. An unreadable file gives no labels either, so it is skipped."""
+    """Describe the first cell of a CSV or TSV file's consent column that does not plainly give consent, if any.
+
+    An unreadable file gives None, because no labels can be read from it either.
+    """
     try:
         with path.open("rb") as file:
             head = file.read(_HEAD_NBYTES).replace(b"\0", b"").decode(errors="replace")

@@ -33,7 +33,8 @@ class CohortFolder:
         key: the file that holds the key of the pseudonyms.
         fixed: the cohort as the gateway has it; the agent writes it.
         found: the cohort as the program last found it.
-        erased: the pseudonyms of the departed patients whose copies the agent has erased.
+        erased: the pseudonyms of the patients who have opted out, and whose data the agent has erased from the job's
+            files.
     """
 
     def __init__(self, path: Path) -> None:
@@ -118,7 +119,10 @@ class Enrolment:
         self._draft: list[Member] = []  # a program may divide several lists before its cohort is fixed
 
     def wanted(self, candidates: Sequence[Candidate]) -> list[bool]:
-        """Return for each case whether to read it: not if an opt-out excludes it, or the fixed cohort lacks it."""
+        """Return for each case whether to read it.
+
+        A case is skipped if its patient has opted out, or if the job's cohort is already fixed and does not include it.
+        """
         self._match_opt_outs(candidates)
         cohort = self._fixed()
         allowed = [not is_excluded for is_excluded in self._excluded(candidates)]
@@ -136,12 +140,12 @@ class Enrolment:
         return sum((self._pseudonym(each.name), self._pseudonym(each.patient)) in known for each in candidates)
 
     def lines_without_patient(self, matches: Matches) -> list[Line]:
-        """Return the opt-out lines that fit no case, and no member whose files have been deleted."""
+        """Return the opt-out lines that name neither a present case nor a cohort member whose files were deleted."""
         known = {mark for member in self._fixed().members for mark in (member.case, member.patient)}
         return [each.line for each in matches.verdicts if each.fits_no_case and known.isdisjoint(self._deleted(each))]
 
     def place(self, candidates: Sequence[Candidate], matches: Matches | None = None) -> list[Part]:
-        """Return the part of each case, and report the cohort to the trainer agent.
+        """Return each case's split (training, validation, test or unused), and report the cohort to the trainer agent.
 
         The opt-outs are matched with the candidates' names, unless the caller passes the `matches`.
         """
@@ -170,7 +174,10 @@ class Enrolment:
             write_file(self._folder.found, found.to_json())
 
     def _report_departures(self, cohort: Cohort) -> None:
-        """Report new departures at once, because a data set with too few patients is refused before `place`."""
+        """Report new opt-outs to the trainer agent at once.
+
+        Waiting for `place` would lose them if the data set is refused first for having too few patients.
+        """
         if self._folder is not None and cohort.departed():
             path = self._folder.found
             known = Cohort.parse(path.read_bytes()) if path.exists() else self._fixed()
@@ -192,17 +199,20 @@ class Enrolment:
         return [each.patient in patients for each in candidates]
 
     def _deleted(self, verdict: Verdict) -> set[str]:
-        """Return the pseudonyms by which a line can mean a member whose files have been deleted."""
+        """Return the pseudonyms of an opt-out line's text if it names no present case, and otherwise an empty set.
+
+        They identify the cohort member whom the line means if that patient's files have already been deleted.
+        """
         return set(map(self._pseudonym, (verdict.line.text, verdict.line.name))) if verdict.fits_no_case else set()
 
     def _unsettled(self, members: Sequence[Member]) -> tuple[Verdict, ...]:
-        """Return the verdicts that a person has to look at."""
+        """Return the verdicts on the opt-out lines that are ambiguous or name nobody, which a person has to check."""
         gone = {mark for member in members if member.has_left for mark in (member.case, member.patient)}
         doubted = (each for each in self.matches.verdicts if each.doubt)
         return tuple(each for each in doubted if each.held or gone.isdisjoint(self._deleted(each)))
 
     def _match(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> list[Member | None]:
-        """Return each case's member. Cases of one name are matched in their order."""
+        """Return each case's cohort member, or None if it has none. Cases of one name are matched in their order."""
         by_case: defaultdict[str, deque[Member]] = defaultdict(deque)
         for member in members:
             by_case[member.case].append(member)
@@ -299,7 +309,11 @@ class Enrolment:
 
 
 def _earlier_parts(members: Sequence[Member], earlier: Sequence[Member]) -> dict[str, Part]:
-    """Return the earlier part of each patient who is recognised by name, by a case's name, or by a scan."""
+    """Return the split that each patient had in earlier jobs, by the patient's pseudonym.
+
+    A patient is recognised by their name, a case's name, or a scan's hash. Of several splits, training takes
+    precedence.
+    """
     found: dict[str, Part] = {}
     for part in reversed(USED_PARTS):  # training comes last, and wins
         known = {mark for each in earlier if each.part == part for mark in (each.case, each.patient, each.image)} - {""}

@@ -16,12 +16,12 @@ from fedward_protocol.kept_models import LABELS, LABELS_PAGE
 from fedward_protocol.spreadsheets import copied_csv
 
 LABEL_FILES = (LABELS_PAGE, LABELS)
-"""The files of the label check that hold names and pictures. They and its folder are deleted whole."""
+"""The result files of the check for doubtful labels. They hold names and pictures, so erasure deletes them whole."""
 LABEL_FOLDER = "label-check"
 
 
 class Cause(StrEnum):
-    """Why something was erased, as the audit log's record `erased` has it."""
+    """Why a patient's data were erased. The value is written to the audit log."""
 
     OPT_OUT = "opt-out"
     REQUEST = "request"
@@ -31,7 +31,7 @@ class Cause(StrEnum):
 
 
 class Content(StrEnum):
-    """What a copy holds of a patient."""
+    """The kind of data that a file or folder holds about a patient."""
 
     SCORES = "name, labels and scores"
     UNNAMED_SCORES = "perhaps scores without a name"
@@ -47,7 +47,7 @@ class Content(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """A file or folder that holds something of a patient, and the function that takes the patient out of it."""
+    """A file or folder that holds data about a patient, and the function that erases those data from it."""
 
     path: Path
     content: Content
@@ -55,7 +55,7 @@ class Copy:
 
     @classmethod
     def whole(cls, path: Path, content: Content) -> Copy:
-        """Return a copy that is erased by deleting it."""
+        """Describe a file or folder from which a patient is erased by deleting all of it."""
         delete = partial(shutil.rmtree, path) if path.is_dir() else partial(path.unlink, missing_ok=True)
         return cls(path, content, delete)
 
@@ -93,7 +93,7 @@ class Selection:
         return pseudonym(self._key, name) in self._pseudonyms
 
     def has_row(self, case: str, patient: str) -> bool:
-        """Return whether the scores that are stored under these names are to be erased."""
+        """Return whether a row of per-case scores with these names may belong to a patient who is being erased."""
         of_case, of_patient = pseudonym(self._key, case), pseudonym(self._key, patient)
         # Cases and patients are compared apart, because case 17 need not be one of patient 17.
         if of_case in self._all_cases or of_patient in self._all_patients:

@@ -20,9 +20,9 @@ def caseless(identifier: str) -> str:
 
 @lru_cache(maxsize=256)
 def loose(identifier: str) -> str:
-    """Return an identifier also without accents, separators and leading zeros: "ZQ-007" gives "zq 7".
+    """Normalise an identifier's letter case, accents, separators and leading zeros: "ZQ-007" gives "zq 7".
 
-    Equal results are probably one patient. P1-11 and P11-1 stay different.
+    Two identifiers with equal results are probably one patient. P1-11 and P11-1 stay different.
     """
     letters = unicodedata.normalize("NFKD", caseless(identifier))
     bare = "".join(letter for letter in letters if not unicodedata.combining(letter))
@@ -31,9 +31,9 @@ def loose(identifier: str) -> str:
 
 
 def unseparated(identifier: str) -> str:
-    """Return a loose identifier also without the separators within a long number: "123-45-678" gives "12345678".
+    """Normalise an identifier's spelling, and join the digits of a long number: "123-45-678" gives "12345678".
 
-    Equal results deserve a warning.
+    Two identifiers with equal results may be one patient, which deserves a warning.
     """
     joined = re.sub(r"(?<=\d)[\W_]+(?=\d)", "", identifier)
     return loose(joined if re.search(rf"[1-9]\d{{{_LONG_NUMBER - 1}}}", joined) else identifier)

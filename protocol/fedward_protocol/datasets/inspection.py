@@ -17,16 +17,19 @@ from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
 from fedward_protocol.reasons import Reason
 
 LONGEST_REPORT = 4096
-"""Bytes; the limit of a container's termination message in Kubernetes."""
+"""The size limit of a container's termination message in Kubernetes, in bytes."""
 REPORT_PARTS = 3
-"""Kubernetes keeps 12 KiB of the termination messages of all containers of a pod."""
+"""The most termination messages over which a report is spread. Kubernetes keeps 12 KiB for all containers of a pod."""
 
 # Not arguments, because earlier images refuse those that they lack. Without them the report is what earlier operators
 # read: an `Inspection` alone.
 MIN_CASES_VARIABLE = "FEDWARD_INSPECTION_MIN_CASES"
 """The environment variable that requests warnings from an inspection. Its value is the policy's minCases."""
 PARTS_VARIABLE = "FEDWARD_INSPECTION_PARTS"
-"""The environment variable that requests statistics too. It names the folder for the report's later parts."""
+"""The environment variable that makes an inspection also report statistics.
+
+It names the folder for the pieces of the report that do not fit into the first termination message.
+"""
 
 LONGEST_OPT_OUT_MESSAGE = 1000
 
@@ -60,7 +63,7 @@ class Obstacle(StrEnum):
 
 
 class Inspection(BaseModel):
-    """The report.
+    """The numbers of cases that the inspection of a data set has found.
 
     Attributes:
         cases: found in the folder; with `format: files`, the number of files.
@@ -100,7 +103,7 @@ class Inspection(BaseModel):
 
 
 class OptOutCheck(BaseModel):
-    """How the opt-outs fit a dataset. It stays at the hospital."""
+    """Counts of how the lines of the opt-out lists match a data set's patients. They stay at the hospital."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
@@ -113,11 +116,14 @@ class OptOutCheck(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """An inspection with its warnings and statistics. Each has a line, so that a report that is cut keeps the first.
+    """The counts, warnings and statistics from the inspection of a data set.
+
+    Each is serialised on a line of its own, so that a truncated report still has the counts.
 
     Attributes:
         patients: the number of patients with usable cases.
-        small_groups: the warnings and problems that fewer patients than minCases have, or lack.
+        small_groups: the codes of the warnings and problems for which the affected patients, or the unaffected ones,
+            are fewer than the policy's minCases.
         opt_outs: how the opt-outs fit the cases; None from a trainer image before 0.4.
     """
 
@@ -143,7 +149,7 @@ class Report:
 
     @classmethod
     def read(cls, text: str) -> Report | None:
-        """Read the joined parts, or an `Inspection` alone; None where the text is anything else."""
+        """Parse the concatenated termination messages of an inspection, which may hold only counts; None if invalid."""
         first, second, third, fourth, fifth, *_ = [*text.split("\n"), "", "", "", ""]
         inspection = Inspection.read(first)
         if inspection is None:
@@ -173,7 +179,8 @@ def show_counts(counts: Mapping[str, int]) -> str:
 def pack_statistics(statistics: Statistics) -> str:
     """Compress statistics into one line of ASCII.
 
-    Hubs of version 0.2 refuse unknown fields but ignore what follows a zlib stream, so newer fields have their own.
+    The line holds two zlib streams. The second has the fields that a hub of version 0.2 would refuse, because such a
+    hub reads only the first.
     """
     # Columns compress better than rows.
     columns = {name: [getattr(label, name) for label in statistics.labels] for name in LabelStatistics.model_fields}

@@ -15,7 +15,7 @@ def matching_labels(names: Sequence[str], declared: Collection[str]) -> set[str]
 
 
 def paint_regions(regions: Mapping[str, Sequence[str]], labels: Mapping[str, int]) -> dict[str, int]:
-    """Return a value for each region, in painting order: a region comes before those that lie inside it.
+    """Return a label value for each region, in the order for writing a label map: outer regions before inner ones.
 
     A region gets the lowest value among its labels that no later region covers, or else an unused value.
 
@@ -38,12 +38,18 @@ def paint_regions(regions: Mapping[str, Sequence[str]], labels: Mapping[str, int
 
 
 def outermost_first(members: Mapping[str, Sized]) -> list[str]:
-    """Return the painting order: a region of more members may contain one of fewer. Equal ones keep their order."""
+    """Sort regions by their number of labels, the most first, so that a region precedes those that it may contain.
+
+    Regions with equally many labels keep their order.
+    """
     return sorted(members, key=lambda region: -len(members[region]))
 
 
 def visible_values(values: Mapping[str, Set[int]]) -> dict[str, int]:
-    """Return each region's lowest value that no later region covers; a region without one is left out."""
+    """Return for each region the lowest of its label values that no later region in `values` also has.
+
+    A region without such a value is left out.
+    """
     covered: set[int] = set()
     visible = {}
     for region in reversed(list(values)):

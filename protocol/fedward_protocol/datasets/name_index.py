@@ -15,7 +15,7 @@ FILE = re.compile(r"(image|img|scan|picture|volume)s?(file)?(path|name|id|index)
 CASE = re.compile(rf"case(name|{NUMBER})?")
 UNSPECIFIC = re.compile("name|id")
 PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant){NUMBER}?|pid|mrn")
-"""The headings of the columns that name files, cases, either, and patients."""
+"""Matches the heading of a patient column. The patterns above match those of a file, a case, and a plain name or ID."""
 
 ROUNDED = re.compile(r"\d([.,]\d+)?E\+\d+")
 """A long number of which a spreadsheet has kept only the first digits."""
@@ -34,7 +34,7 @@ def without_decimals(cell: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Named:
-    """The names of one case.
+    """The names, patient IDs and files by which a table or an opt-out list can refer to one case.
 
     Attributes:
         files: the case's paths, relative to the data set's folder, with forward slashes.
@@ -78,7 +78,7 @@ class NameIndex:
                     self._by_folder[end].add(index)
 
     def find(self, cell: str, *, is_patient: bool = False) -> set[int]:
-        """Return the cases that fit a cell best."""
+        """Return the positions of the cases that a table's cell refers to, by the most exact rule that finds any."""
         path = _path_in(cell)
         if not path:
             return set()

@@ -15,7 +15,10 @@ SIMILAR = re.compile(
     r"|widerspr(uch|üche|u\u0308che|ueche)|widerruf",
     re.IGNORECASE,
 )
-"""Matches file names that only suggest opt-outs, such as withdrawn.csv. Such a file stops the site unread."""
+"""Matches file names that only suggest opt-outs, such as withdrawn.csv.
+
+Such a file is not applied as a list. It keeps the site from using the data set.
+"""
 
 TEXTS = (".txt", ".text", ".csv", ".tsv", ".lst", ".list")
 DOCUMENTS = (
@@ -27,7 +30,7 @@ _OF_TOOLS = re.compile(r"(~\$|\.~lock\.|\._|\.#).*|\..*\.sw[a-p]|.*~|#.*#|.*:Zon
 
 
 def may_be_opt_out_list(path: str | PurePath) -> bool:
-    """Return whether a file is read as a list of opt-outs, or stops the site because it may be one.
+    """Return whether a file's path marks it as a list of opt-outs, or suggests that it may be one.
 
     Args:
         path: the file's path in the data set. A name alone misses the files in a folder such as `opt-outs`.
@@ -69,7 +72,7 @@ def find_lists(root: Path, *, is_deep: bool = True, endings: tuple[str, ...] = (
 
 
 def shown_name(path: Path) -> str:
-    """Return a pattern for a list's path, such as */opt-out*.txt. The rest of its name may be a patient's."""
+    """Return an opt-out list's path for messages, masked as in */opt-out*.txt, since the rest may name a patient."""
     *folders, name = path.parts
     word = OPT_OUT.search(name) or SIMILAR.search(name)
     ending = path.suffix if path.suffix.lower() in (*TEXTS, *DOCUMENTS) else ""

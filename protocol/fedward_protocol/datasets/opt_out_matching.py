@@ -1,7 +1,7 @@
-"""Decide whom each line of the opt-outs means.
+"""Decide which patient each line of the opt-out lists refers to.
 
-A line that fits exactly one patient takes that patient out. Every other line is reported, and the patients that it may
-mean are held back until it is corrected.
+A line that matches exactly one patient removes that patient for good. Every other line is reported, and the patients
+that it may mean are held back, that is, left out until the line is corrected.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _DATE = re.compile(r"(?<![\w.-])(\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](\d\d|\d{4}))
 _SEPARATOR = re.compile(r"[\W_]+")
 _LOOKALIKES = str.maketrans("oil", "011")
 _FEW_PATIENTS = 10
-"""The most patients that a part of a name can hold back. A part that more share names a study or a centre."""
+"""The most patients that are left out for matching a fragment of a listed name. A commoner fragment names a study."""
 
 
 class Doubt(Enum):
@@ -61,7 +61,11 @@ _EXPLANATIONS = {
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What one opt-out line means: the patient who leaves, if that is certain, and those who are held back."""
+    """The result of matching one line of an opt-out list.
+
+    `leaving` is the patient who has opted out, if that is certain. `held` are the patients whom an ambiguous line may
+    mean. They are left out until it is corrected.
+    """
 
     line: Line
     leaving: str | None = None
@@ -76,7 +80,10 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class Objection:
-    """The opt-out lines with one kind of doubt, and the patients whom they hold back. Its texts name no patient."""
+    """A warning about the opt-out lines that are unclear for the same reason, with the patients whom they may mean.
+
+    Its `message` and `remedy` name no patient.
+    """
 
     doubt: Doubt
     lines: tuple[Line, ...]
@@ -99,7 +106,7 @@ class Objection:
 
 @dataclass(frozen=True, slots=True)
 class Matches:
-    """The verdicts on a data set's opt-outs."""
+    """The results of matching each line of a data set's opt-out lists with its patients."""
 
     verdicts: tuple[Verdict, ...] = ()
 
@@ -110,11 +117,11 @@ class Matches:
 
     @property
     def excluded(self) -> frozenset[str]:
-        """The patients who must not be used now: also those who are held back."""
+        """The patients who must not be used now: those who have opted out, and those whom an unclear line may mean."""
         return self.leaving.union(*(each.held for each in self.verdicts))
 
     def objections(self) -> Iterator[Objection]:
-        """Yield the lines that a person has to look at."""
+        """Yield one warning for each kind of ambiguous or unmatched line in the opt-out lists."""
         for doubt in Doubt:
             if found := [each for each in self.verdicts if each.doubt is doubt]:
                 held = frozenset().union(*(each.held for each in found))
@@ -137,7 +144,11 @@ def match_lines(lines: Sequence[Line], cases: Iterable[Named]) -> Matches:
 
 
 def _verdict(line: Line, found: set[str], patients: _Patients, named: set[str]) -> Verdict:
-    """Judge a line that exactly fits the patients `found`. Those who are `named` by any line leave anyway."""
+    """Decide whether an opt-out line identifies one patient, or is ambiguous or unmatched.
+
+    `found` are the patients that it matches exactly. `named` are those that any line matches uniquely. They have opted
+    out anyway, so a resemblance to one of them raises no doubt.
+    """
     if len(found) > 1:
         return Verdict(line, held=frozenset(found), doubt=Doubt.SEVERAL)
     if not found:
@@ -221,7 +232,7 @@ class _Patients:
 
     @cached_property
     def _similar(self) -> tuple[dict[str, set[str]], dict[str, set[str]]]:
-        """The patients by the spellings of all their names, and by those of the names' parts."""
+        """Two indexes of the patients: by the normalised spellings of their names, and of the names' fragments."""
         wholes: dict[str, set[str]] = defaultdict(set)
         parts: dict[str, set[str]] = defaultdict(set)
         for case in self._cases:
@@ -248,7 +259,7 @@ def _file_of(line: Line) -> str:
 
 
 def _stem_of(name: str) -> str:
-    """Remove any ending, because a researcher's program reads other formats too."""
+    """Remove a file extension of any format from a name, because a researcher's program may read other formats too."""
     return _ENDING.sub("", name)
 
 

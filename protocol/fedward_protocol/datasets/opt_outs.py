@@ -48,7 +48,7 @@ class Line:
     """One line of a list of opt-outs.
 
     Attributes:
-        file: the `shown_name` of the list.
+        file: the list's path, masked so that it names no patient.
         text: the whole line, which is matched too because a name may contain a comma.
         name: the first cell, or the cell in the column of names if there is a header.
         others: the line's other cells; below a header, without the short numbers.
@@ -163,7 +163,7 @@ def _cells(line: str, place: str) -> list[str]:
 
 
 def _column_of_names(cells: Sequence[str]) -> tuple[int, re.Pattern[str]] | None:
-    """Return the position and role of the names if the cells are a header."""
+    """If `cells` are a header row, return the index of the column of names and the pattern its heading matches."""
     if any(letter.isdecimal() for cell in cells for letter in cell):
         return None
     # A column such as "scans" holds counts, unless it is the only one.
@@ -172,7 +172,10 @@ def _column_of_names(cells: Sequence[str]) -> tuple[int, re.Pattern[str]] | None
 
 
 def _refuse_table_of_answers(file: str, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Refuse a table of all patients with a yes or no for each, because everybody in it would leave."""
+    """Raise an error if an opt-out list is really a table with a yes or no for each patient.
+
+    Every patient in a list counts as opted out, so those with a no would be removed too.
+    """
     for column, heading in enumerate(header):
         answers = {row[column].casefold() if column < len(row) else "" for row in rows}
         if _CONSENT.search(heading) and len(answers) > 1 and all(map(_YES_OR_NO.fullmatch, answers)):

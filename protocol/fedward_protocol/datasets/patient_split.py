@@ -37,5 +37,5 @@ def _ranked(patients: Iterable[str], seed: int) -> list[str]:
 
 
 def estimate_training(size: int, held_out: float) -> int:
-    """Return about how many of a site's patients or cases train; a data set can have a split of its own."""
+    """Estimate how many of `size` patients or cases are left for training if the share `held_out` is held out."""
     return max(1, round(size * (1 - held_out)))

@@ -1,4 +1,4 @@
-"""The rule of a policy's `privacy.minCases`. Everything that leaves a site is checked with this one function."""
+"""Decide whether a group of patients is too small for a number about it to leave the site (`privacy.minCases`)."""
 
 from __future__ import annotations
 

@@ -15,7 +15,10 @@ from fedward_protocol.tensors import Values
 Bytes = NDArray[np.uint8]
 
 GROUP = 256
-"""Values of int8 that share a scale. An outlier coarsens only its own group; the scales add 1.6 %."""
+"""The number of int8 values that share one scale factor.
+
+An outlier lowers the precision of only its own group, and the scale factors add 1.6 % to the size.
+"""
 
 _LARGEST_INT8 = 127
 _BF16_NAN = 0x7FC0

@@ -3,12 +3,13 @@
 The model's tensors are sorted by name and cut into blocks, which are numbered. A file has, in little-endian order:
 
     MAGIC, and the SHA-256 of the model's names and shapes
-    records: the places of a block's stored values, then these values; both padded to 8 bytes
+    records: the positions of a block's stored values, then these values; both padded to 8 bytes
     a table of four rows of uint64, with a column for each block that is not all zeros:
         the block's number (rising), its record's offset, the number of stored values, their precision
     the number of columns, uint64
 
-A record that stores the whole block has no places. Otherwise they are rising uint16 or a bitmap, whichever is shorter.
+A record that stores the whole block has no positions. Otherwise they are rising uint16 or a bitmap, whichever is
+    shorter.
 Equal blocks, such as those of tied tensors, share a record. The bytes depend on nothing but the values, so a file
 reveals no more than they do.
 """

@@ -19,10 +19,10 @@ from fedward_protocol.plan import Encoding
 from fedward_protocol.tensors import TensorFile, Values, blocks, writing
 
 MOST_CHANGED = 0.8
-"""If a larger share of the model changes, an exact patch is not worth writing."""
+"""If a larger share of the model's values has changed, sites download the whole model instead of a lossless patch."""
 
 _SAMPLE = 251
-"""Values of each tensor from which a patch's size is estimated."""
+"""The number of values that are sampled from each tensor to estimate the size of a patch."""
 
 
 def is_rounded(encoding: Encoding) -> bool:
@@ -44,7 +44,7 @@ class _ChangedBits:
 
 
 def changed_share(before: TensorFile, after: TensorFile) -> float:
-    """Estimate from a sample which share of the model an exact patch stores; tied tensors count once."""
+    """Estimate from a sample the share of values that differ between two models. Tied tensors count once."""
     changed = {}
     for spec in before.layout.specs:
         stride = spec.size // _SAMPLE | 1  # odd, so that it does not stay in one column
@@ -54,7 +54,9 @@ def changed_share(before: TensorFile, after: TensorFile) -> float:
 
 
 def write_patch(path: Path, before: TensorFile, after: TensorFile, encoding: Encoding) -> FileDigest:
-    """Write the patch between two models of a job with this encoding, durably.
+    """Write a file with the change from the model `before` to `after`, durably, and return the file's digest.
+
+    The change is the rounded difference if `encoding` is bf16 or int8, and otherwise the lossless XOR.
 
     Raises:
         RefusedError: STORAGE_FULL.

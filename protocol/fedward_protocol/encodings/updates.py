@@ -20,7 +20,7 @@ from fedward_protocol.tensors import BlockSource, Layout, Values
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """The difference of two models; a `BlockSource`."""
+    """The element-wise difference `after` - `before` of two models, computed block by block as it is read."""
 
     after: BlockSource
     before: BlockSource
@@ -32,7 +32,7 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Without:
-    """An update with zeros for some tensors, which are never read; a `BlockSource`."""
+    """A view of an update in which the tensors in `names` are zeros. They are never read from `source`."""
 
     source: BlockSource
     names: Collection[str]
@@ -50,7 +50,10 @@ def frozen_tensors(model: Layout, settings: Model) -> frozenset[str]:
 
 
 def unshared_tensors(model: Layout, settings: Model) -> frozenset[str]:
-    """Return the frozen and local tensors. They follow from the plan, so leaving them out reveals nothing."""
+    """Return the names of the tensors that sites do not send: the frozen ones, and those that `model.local` keeps.
+
+    They follow from the plan, so leaving them out reveals nothing.
+    """
     return frozen_tensors(model, settings) | _matching(model, settings.local)
 
 
@@ -59,7 +62,11 @@ def _matching(model: Layout, patterns: Sequence[str]) -> frozenset[str]:
 
 
 def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: Encoding, *, packs: bool) -> FileDigest:
-    """Write an update as a packed file if `packs`, or else as safetensors in fp16 or fp32 for an earlier release."""
+    """Write an update to `file`, and return its digest.
+
+    With `packs` it has the compact format that omits zeros. Otherwise it is a safetensors file in fp16 or fp32, for a
+    receiver that cannot read the compact format.
+    """
     if packs:
         return packed.write_packed(file, source, model, encoding)
     return tensors.write_update(file, source, model, "fp16" if encoding == "fp16" else "fp32")

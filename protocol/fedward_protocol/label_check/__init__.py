@@ -1,1 +1,1 @@
-"""The check of labels: what a site finds, what leaves it, and what the hub concludes."""
+"""Detect faulty labels by comparing them with the model's predictions, at each site and then across sites."""

@@ -1,4 +1,4 @@
-"""What may leave a site of its check of labels: one code, and means over patients."""
+"""The summary that a site sends the hub after comparing its labels with a model: a fault code, and patient means."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fedward_protocol.plan import MOST_REGIONS, Plan
 from fedward_protocol.wire import federation_pb2 as pb
 
 FEWEST_PATIENTS = 4
-"""Fewer patients show nothing about a site as a whole."""
+"""The fewest patients over whom a mean is reported. Fewer show nothing about a site as a whole."""
 MOST_LOG_RATIO = 1.0
 """One patient's log ratio of drawn to predicted size is cut off here, so that an outlier cannot decide the mean."""
 _LONGEST_NAME = 130
@@ -49,7 +49,7 @@ class Estimate:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """How well a site's labels agree with one model. Labels are spelt as in `label_names`.
+    """How well a site's labels agree with one model. Labels have the names of the job's regions or classes.
 
     Attributes:
         is_complete: whether all cases were compared, and not only a sample of them.
@@ -75,7 +75,7 @@ class Evidence:
 
     @classmethod
     def read(cls, message: pb.LabelCheck) -> Evidence:
-        """Read a message without its impossible numbers, and without a cause that only a later release has."""
+        """Convert a protobuf message, dropping out-of-range numbers and any unknown fault code."""
         cause = next((each for each in Cause if each == message.cause), None)
         has_confident = message.HasField("confident_agreement")
         return cls(

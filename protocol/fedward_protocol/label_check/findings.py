@@ -1,4 +1,4 @@
-"""What a site has found about single cases. It has their names and pictures, and stays at the hospital."""
+"""The per-case results of comparing a site's labels with a model. They hold names and pictures, and stay there."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fedward_protocol.plan import Frozen, Plan
 
 
 class _Stored(Frozen):
-    """Ignores the fields of later releases."""
+    """The base of the stored records. It ignores unknown fields, so that a later release's file can be read."""
 
     model_config = ConfigDict(extra="ignore")
 
@@ -51,7 +51,7 @@ class Findings(_Stored):
     evidence: Evidence
     cases: tuple[Finding, ...]
     cpu_seconds: float = 0.0
-    """What this check and those before it have cost."""
+    """The CPU time of this check and all earlier ones of the job together."""
 
 
 def findings_path(state: Path) -> Path:

@@ -8,12 +8,12 @@ from fedward_protocol.plan import Filter, GaussianNoise, Plan, SparseVector
 from fedward_protocol.plan.model import DINOV2_PROBE
 
 _EARLIEST_COMPLETE = 6
-"""The check of all cases aims for the job's middle, but not for an earlier round: that model has learnt too little."""
+"""The earliest target round for comparing all labels with the model. An earlier model has learnt too little."""
 _LATEST_SAMPLE = 20
 _LATEST_COMPLETE = 50
 """The round by which all cases should be checked, because a long training learns wrong labels by heart."""
 _USUAL_STEPS = 250
-"""The steps in a round that the latest rounds of checks assume. With longer rounds, the checks come in earlier ones."""
+"""The local steps per round for which the round limits of label checks are set. Longer rounds lower these limits."""
 
 
 def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
@@ -27,18 +27,24 @@ def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
 
 
 def checks_labels(plan: Plan) -> bool:
-    """Return whether a built-in task checks labels. A probe's pass over whole volumes would outlast its training."""
+    """Return whether a built-in task compares the sites' labels with the model's predictions.
+
+    All do, except a DINOv2Probe on volumes, for which the comparison would take longer than the training.
+    """
     network = plan.model.network
     return network is None or network.name != DINOV2_PROBE or len(plan.training.patch) == 2
 
 
 def sample_round(plan: Plan) -> int:
-    """Return the round whose model is compared with a sample of the cases. The hub has the result a round later."""
+    """Return the round whose model is used for an early label check on a sample of each site's cases.
+
+    The hub has the result a round later.
+    """
     return _validated_by(plan, min(plan.rounds.count // 3 - 1, _in_own_rounds(plan, _LATEST_SAMPLE)))
 
 
 def complete_round(plan: Plan) -> int:
-    """Return the round whose model is compared with all cases."""
+    """Return the round whose model is used to check the labels of all cases."""
     return _validated_by(
         plan, min(max(plan.rounds.count // 2, _EARLIEST_COMPLETE), _in_own_rounds(plan, _LATEST_COMPLETE))
     )
@@ -49,7 +55,10 @@ def _in_own_rounds(plan: Plan, usual_rounds: int) -> int:
 
 
 def _validated_by(plan: Plan, latest: int) -> int:
-    """Return the last round up to `latest` whose model is trained and validated, or else the first after it."""
+    """Return the last round up to `latest` whose trained model is validated, or the first such round if there is none.
+
+    A job with noise for privacy always gets its final round.
+    """
     if is_private(plan):  # noise slows the learning, and no early result could leave
         return plan.rounds.count
     every = plan.evaluation.every

@@ -20,9 +20,9 @@ NOT_REPORTED = "LabelsNotReported"
 NO_FAULT = "NoCommonFault"
 
 SUSPECT = (*(each.value for each in Cause), WIDER, NARROWER, UNEXPLAINED)
-"""The codes with which a hospital should be asked to look at its labels."""
+"""The verdict codes for which a hospital should be asked to review its labels."""
 WARNINGS = (*SUSPECT, MODEL_POOR)
-"""The codes that the researcher is warned of."""
+"""The verdict codes that are shown to the researcher as warnings."""
 NOT_COMPARED = "No other site could be compared, so labels that differ from those of others would go unnoticed."
 
 _FROM_COMPARISON = (WIDER, NARROWER, UNEXPLAINED, MODEL_POOR)
@@ -32,9 +32,9 @@ _LEAST_SHORTFALL = 0.25
 """How far a site's agreement must lie below another's to count. Hospitals with sound labels differ by less."""
 _LEAST_SHORTFALL_OF_ONE_LABEL = 0.5
 _LEAST_SIZE_RATIO = 4 / 3
-"""The ratio of mask sizes from which a site draws wider or narrower.
+"""A site's masks count as wider or narrower than another's if their relative size differs by at least this factor.
 
-Other diagnoses alone were measured to give 1.25.
+A different mix of diagnoses alone was measured to give 1.25.
 """
 _STANDARD_ERRORS = 3.0
 """The standard errors that a difference must reach. This is strict, because many sites and labels are compared."""
@@ -60,13 +60,13 @@ _QUESTIONS = {
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """A code, and the sentences that explain it after the site's name."""
+    """The hub's conclusion about one site's labels: a code, a statement for people, and what to do about it."""
 
     code: str
     statement: str
     remedy: str = ""
     is_compared: bool = False
-    """Whether labels without a fault were also compared with those of other sites."""
+    """Whether a site in whose labels no fault was found could also be compared with other sites."""
 
     @property
     def message(self) -> str:
@@ -76,9 +76,9 @@ class Verdict:
 def judge(
     evidence: Mapping[str, Evidence], plan: Plan, earlier: Mapping[str, Verdict] | None = None
 ) -> dict[str, Verdict]:
-    """Return a verdict for each site that has sent evidence.
+    """Return a verdict on the labels of each site in `evidence`, by comparing the sites' agreement with the model.
 
-    An `earlier` warning stays if it cannot be tested again, because the site or its peers have missed a check.
+    A site keeps its `earlier` warning if the comparison cannot be repeated, because it or its peers missed a check.
     """
     sound = {site: each for site, each in evidence.items() if _is_reference(each)}
     verdicts = {}
@@ -120,7 +120,7 @@ def describe_cause(evidence: Evidence) -> str:
 
 
 def has_learnt(evidence: Evidence) -> bool:
-    """Return whether the model agrees with a site's labels well enough to be a measure of them."""
+    """Return whether the model agrees with a site's labels well enough to serve as a reference for judging them."""
     agreement = evidence.agreement
     return agreement is not None and agreement.mean >= max(_LEARNT, 2 * agreement.error)
 
@@ -175,7 +175,10 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
 
 
 def _on_shared_labels(own: Evidence, peer: Evidence) -> tuple[Estimate, Estimate] | None:
-    """Return the agreements of two sites on the labels that both have and the model finds at the peer, if any."""
+    """Return both sites' agreement with the model, averaged over the labels on which they can be compared.
+
+    These are the labels that both have, and on which the model's Dice at `peer` is above 0.5. Without any, return None.
+    """
     if own.agreement is None or peer.agreement is None:
         return None
     shared = sorted(label for label, there in peer.by_label.items() if label in own.by_label and _is_found(there))
@@ -185,9 +188,9 @@ def _on_shared_labels(own: Evidence, peer: Evidence) -> tuple[Estimate, Estimate
 
 
 def _is_found(label: Estimate) -> bool:
-    """Return whether a label's Dice is above `_LEARNT`.
+    """Return whether the model segments a label well enough to judge it, which takes a Dice above 0.5.
 
-    It has one decimal, so an equal value may have been rounded up.
+    The Dice has one decimal, so exactly 0.5 may have been rounded up.
     """
     return label.mean > _LEARNT
 
@@ -213,7 +216,10 @@ def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
 
 
 def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
-    """Return a verdict if a site draws a label wider or narrower than most others do, each measured by the model."""
+    """Return a verdict if a site's masks of some label are clearly larger or smaller than at most other sites.
+
+    Each site's mask size is taken relative to the size that the model predicts there.
+    """
     found = []
     for label in own.sizes:
         others = {site: each.sizes[label] for site, each in peers.items() if label in each.sizes}

@@ -1,4 +1,4 @@
-"""Which tasks a field applies to. Refusals, `fedward plan`, the model card and the reference all derive from it."""
+"""Mark the built-in tasks that use each field of a job. Validation, `fedward plan` and the docs read these marks."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class _Marked:
 
 
 def misplaced_fields(task: BuiltInTask | None, sections: Sections) -> Iterator[tuple[str, str]]:
-    """Yield each field that is set although it does not apply, and what to do about it.
+    """Yield the path of each field that a job sets although its task does not use it, with cause and remedy.
 
     Args:
         task: The job's built-in task; None for a bundle or a script.
@@ -86,7 +86,7 @@ def fields_of_other_tasks(task: BuiltInTask, sections: Sections) -> set[str]:
 
 
 def fields_ignored_by_bundles(sections: Sections, *, only_given: bool = False) -> list[str]:
-    """Return the sorted paths of the fields that have no effect on a bundle; with `only_given`, not the defaults."""
+    """Return the sorted paths of the fields that a MONAI bundle ignores; with `only_given`, only those that are set."""
     ignored = (field for field in _marked_fields(sections) if not field.mark.bundles)
     return sorted(field.path for field in ignored if field.is_given or not only_given)
 

@@ -41,5 +41,8 @@ class Frozen(BaseModel):
 
 
 def is_unset(value: object) -> bool:
-    """Leave an unset field out of the stored plan: sites of earlier releases refuse fields that they do not have."""
+    """Return whether a field's value is None.
+
+    As a field's `exclude_if`, this keeps the field out of the stored plan, so that older sites can still read the plan.
+    """
     return value is None

@@ -137,7 +137,7 @@ class Data(Frozen):
 
     @property
     def has_classes(self) -> bool:
-        """Whether a target lists classes, so that scores are counted by class. A training program's may, too."""
+        """Whether any target lists its classes, so that scores are computed per class, even for a custom program."""
         return any(target.classes for target in self.targets or ())
 
     @property
@@ -146,5 +146,5 @@ class Data(Frozen):
         return {target.name: target.classes or () for target in self.targets} if self.targets else None
 
     def with_known_format(self) -> Data:
-        """Return the section with the format `auto` in place of `files`, for Fedward's own reading of the folder."""
+        """Return a copy with the format `auto` in place of `files`, so that Fedward detects the folder's layout."""
         return self.model_copy(update={"format": "auto"}) if self.format == "files" else self

@@ -10,12 +10,15 @@ from fedward_protocol.plan.privacy import Exclude, Filter
 
 HEADS = "deep_supervision_heads"
 TIED_HEAD = "super_head"
-"""MONAI repeats each head under this name in `skip_layers`."""
+"""The name under which MONAI's DynUNet repeats each deep-supervision head within `skip_layers`."""
 MOST_STAGES = 16
 
 
 def overlooked_heads(model: Model, patterns: Sequence[str]) -> list[str]:
-    """Return the trainable tensors of deep supervision that `patterns` miss although they match the output layer's."""
+    """Return the trainable tensors of the deep-supervision heads that `patterns` miss.
+
+    A tensor is returned only if the shell patterns do match its counterpart in the network's main output layer.
+    """
     return [
         name
         for output, name in _head_tensors(model)
@@ -24,14 +27,17 @@ def overlooked_heads(model: Model, patterns: Sequence[str]) -> list[str]:
 
 
 def covering_heads(rule: Filter, model: Model) -> Filter:
-    """Extend a filter that excludes the output layer to the heads: a policy is written before any job's network."""
+    """Extend a filter that keeps the output layer at the site, so that it also keeps the deep-supervision heads.
+
+    A hospital's policy cannot name these heads, because it is written before any job. Other filters stay unchanged.
+    """
     if not isinstance(rule, Exclude):
         return rule
     return rule.model_copy(update={"tensors": (*rule.tensors, *overlooked_heads(model, rule.tensors))})
 
 
 def _head_tensors(model: Model) -> Iterator[tuple[str, str]]:
-    """Yield each tensor of the output layer with each name of its counterparts in the heads."""
+    """Yield pairs of tensor names: one of a DynUNet's output layer, and its counterpart in a deep-supervision head."""
     network = model.network
     if not (model.is_built_in and network and network.name == "DynUNet" and network.args.get("deep_supervision")):
         return

@@ -78,7 +78,7 @@ class Plan(Frozen):
 
     @property
     def sections(self) -> dict[str, Frozen]:
-        """The parts whose fields can declare the tasks that they apply to."""
+        """The model, data, training and evaluation sections by name. Their fields may apply to some tasks only."""
         return {"model": self.model, "data": self.data, "training": self.training, "evaluation": self.evaluation}
 
     @property
@@ -88,7 +88,7 @@ class Plan(Frozen):
 
     @property
     def lineage(self) -> tuple[Ancestor, ...]:
-        """The ancestors of a job that starts from this one's model."""
+        """The jobs known to have trained this job's model, newest first, including this one if it trains."""
         own = Ancestor(job=self.job, sites=self.training_sites, has_initial_weights=self.model.initial is not None)
         return (own, *self.ancestors) if self.rounds.count else self.ancestors
 

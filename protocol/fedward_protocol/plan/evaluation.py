@@ -156,7 +156,7 @@ class Evaluation(Frozen):
 
 
 def training_sites(sites: Iterable[str], evaluation: Evaluation) -> tuple[str, ...]:
-    """Return those of a job's sites that are not external."""
+    """Return the sites that train: all of `sites` except those in `evaluation.externalSites`, which only test."""
     return tuple(site for site in sites if site not in (evaluation.external_sites or ()))
 
 

@@ -114,7 +114,7 @@ class Model(Frozen):
     """What is trained: a network with a built-in task, a MONAI bundle, or a training program."""
 
     task: TaskName | None = Field(None, exclude_if=is_unset)
-    """None stands for segmentation, as in the plans of earlier releases."""
+    """The built-in task. None stands for segmentation, unless the job has a bundle or a script."""
     network: Network | None = None
     bundle: Bundle | None = None
     script: Script | None = None
@@ -157,12 +157,17 @@ class Model(Frozen):
 
     @property
     def sums_all_patients(self) -> bool:
-        """Whether a private update is linear in one noisy sum over all patients, so that sites can share the noise."""
+        """Whether a site's differentially private update comes from one noisy sum over all its patients in each round.
+
+        Only then can the sites divide the noise among them under secure aggregation.
+        """
         task = self.built_in_task
         return task is not None and (task.shares_noise or self.is_probe)
 
     def runs_foreign_code(self, image: str | None) -> bool:
-        """Return whether the researcher's code reads the data, so that an ε for each patient is only its claim.
+        """Return whether the job runs code that the researcher supplies: a script, a MONAI bundle or a trainer image.
+
+        Fedward cannot verify the differential privacy of such code, so the ε that it reports is only a claim.
 
         Args:
             image: the job's own trainer image, if it names one. Such an image can replace a built-in task.

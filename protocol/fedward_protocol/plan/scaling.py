@@ -9,14 +9,15 @@ from fedward_protocol.plan.document import Plan
 from fedward_protocol.plan.training import Normalization
 
 _CT = Normalization(method="window", lower=-1000, upper=1000, mean=-1000, std=500)
-"""A fixed window with air at 0, so that every hospital gets the same values without statistics."""
+"""The default CT window. It maps air to 0, and is fixed so that all hospitals scale alike without statistics."""
 _OTHER = Normalization(method="nonzero")
 
 
 def normalization_of(plan: Plan) -> tuple[Normalization, ...]:
-    """Return how a plan scales each channel.
+    """Return the intensity scaling of each input channel.
 
-    If the plan states no scaling, segmentation gets `implied_normalization`, and newer tasks `default_normalization`.
+    It is `training.normalization` if the plan has that. Otherwise CT gets a fixed window, and other channels are
+    standardised. Segmentation, bundles and scripts then count only a channel with the exact name CT as CT.
     """
     task = plan.model.built_in_task
     is_of_0_2 = task is None or task.name_in_plans is None
@@ -30,7 +31,7 @@ def default_normalization(modalities: Sequence[str]) -> tuple[Normalization, ...
 
 
 def implied_normalization(modalities: Sequence[str]) -> tuple[Normalization, ...]:
-    """Return the scaling of a plan that states none: only a channel with the very name CT has the window.
+    """Return the scaling of a segmentation plan that states none: a fixed window only for a channel named exactly CT.
 
     Stored models and sites of earlier releases depend on this rule, so it must never change. A new plan states its
     scaling wherever the default differs from it.

@@ -367,5 +367,5 @@ class Training(Frozen):
 
     @property
     def resized_shape(self) -> tuple[int, ...] | None:
-        """The pixels of every prepared picture, or None if pictures are not resized."""
+        """The size in pixels to which every 2D image is resized, or None if images are not resized."""
         return (self.picture_size or self.patch) if self.resize else None

@@ -25,7 +25,7 @@ MEANINGFUL_DELTA = 1e-4
 """The largest δ that counts as a protection. δ is about the probability that ε does not hold."""
 
 _LARGEST_EPSILON = 1e9
-"""The ε from which releases are simply added up. The search for their μ would be slow, and they protect nothing."""
+"""An update with at least this ε is composed by plain addition. Gaussian composition would be slow and gain nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Loss:
     Attributes:
         epsilon: the ε of all planned rounds together.
         delta: the δ that belongs to `epsilon`, `of_change` and `of_repeats`.
-        of_change: the ε between two versions of a patient, such as two diagnoses.
+        of_change: the ε for replacing one patient's data, rather than adding or removing the patient.
         of_repeats: the ε if rounds are repeated as often as the gateway allows.
         at_default_delta: the ε at `DEFAULT_DELTA`; known only where `delta` is too large.
         is_estimate: whether the ε follows from an estimated number of patients.
@@ -59,7 +59,11 @@ class Loss:
 
 
 def gaussian_loss(mu: float, delta: float, *, mu_of_change: float, repeats: float = 1.0) -> Loss:
-    """Return the loss of Gaussian releases, of which up to `repeats` times the planned number can leave."""
+    """Return the privacy loss of all of a job's Gaussian releases, which together have the Gaussian-DP parameter `mu`.
+
+    `mu_of_change` is that parameter for replacing one patient's data, rather than adding or removing the patient.
+    Repeated rounds can raise the number of releases to `repeats` times the planned one.
+    """
     return Loss(
         gaussian_epsilon(mu, delta),
         delta,
@@ -70,7 +74,7 @@ def gaussian_loss(mu: float, delta: float, *, mu_of_change: float, repeats: floa
 
 
 def training_loss(plan: Plan, patients: int | None = None, repeats: float = 1.0) -> Loss | None:
-    """Return a training patient's loss through a job's updates; None if they get no noise for each patient.
+    """Return the (ε, δ) that a job's updates cost a training patient; None without per-patient differential privacy.
 
     Args:
         patients: The number of training patients at the site. For a task that samples patients, an ε other than
@@ -89,7 +93,7 @@ def training_loss(plan: Plan, patients: int | None = None, repeats: float = 1.0)
 
 
 def held_out_loss(plan: Plan) -> Loss | None:
-    """Return a validation or test patient's loss through a job's scores; None if they leave without noise."""
+    """Return the (ε, δ) that a job's scores cost a validation or test patient; None if the scores get no noise."""
     noise = noisy_scores(plan)
     return Loss(noise.epsilon, noise.delta, noise.epsilon_of_change, noise.epsilon) if noise else None
 

@@ -27,9 +27,10 @@ class Sampling:
         return cls(min(1.0, training.batch_size / patients), steps * max(1, plan.rounds.count))
 
     def noise_multiplier(self, settings: DifferentialPrivacy) -> float:
-        """Return the job's multiplier, or else the least one, to 0.1 %, that stays within `target_epsilon`.
+        """Return the job's noise multiplier if it sets one, or else the smallest that keeps ε within its target.
 
-        dp-accounting's own search would use one discretisation for all multipliers.
+        The search is accurate to 0.1 %. That of dp-accounting is not used, because it has one discretisation for all
+        multipliers.
         """
         if settings.noise_multiplier is not None:
             return settings.noise_multiplier
@@ -49,7 +50,7 @@ class Sampling:
         return enough
 
     def epsilon(self, noise_multiplier: float, delta: float, *, is_changed: bool = False) -> float:
-        """Return the ε of a patient's presence, or with `is_changed` that of two versions of a patient's data."""
+        """Return DP-SGD's ε for adding or removing a patient, or with `is_changed` for replacing a patient's data."""
         from dp_accounting import GaussianDpEvent, NeighboringRelation, PoissonSampledDpEvent, SelfComposedDpEvent
         from dp_accounting.pld import PLDAccountant
 

@@ -1,7 +1,7 @@
 """Noise on scores: how often a job's scores leave a site, with how much noise, and what ε then covers.
 
-A patient trains, validates or tests, and keeps that part throughout a job. Each part can therefore spend a whole ε, and
-the job's ε is the largest of them (parallel composition). The validations share theirs equally.
+A patient stays in the training, validation or test split throughout a job. Each split can therefore spend a whole ε,
+and the job's ε is the largest of the three (parallel composition). All validations share one budget equally.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class NoisyScores:
 
     @property
     def epsilon_of_change(self) -> float:
-        """The ε between two versions of a patient, such as two diagnoses."""
+        """The ε for replacing one patient's data, rather than adding or removing the patient."""
         return gaussian_epsilon(2 * self.mu, self.delta)
 
     def releases(self, *, is_test: bool) -> int:
@@ -56,12 +56,12 @@ class NoisyScores:
         return 1 if is_test else self.validations
 
     def deviation(self, *, is_test: bool) -> float:
-        """Return the standard deviation of the noise on a sum to which a patient adds a length of at most 1."""
+        """Return the noise's standard deviation for a test's or a validation's sums, whose L2 sensitivity is 1."""
         return math.sqrt(self.releases(is_test=is_test)) / self.mu
 
 
 def noisy_scores(plan: Plan) -> NoisyScores | None:
-    """Return the guarantee of a plan's scores; None if they leave exactly, so that held-out patients have none."""
+    """Return the differential-privacy guarantee of a plan's scores, or None if the scores are sent without noise."""
     noise = plan.evaluation.noise
     if noise is None:
         return None
@@ -75,13 +75,17 @@ def meets_limit(plan: Plan, max_epsilon: float | None) -> bool:
 
 
 def can_have_noise(task: BuiltInTask, metric: str, regions: tuple[str, ...]) -> bool:
-    """Return whether a metric, or that of a region, can leave with noise."""
+    """Return whether the gateway can add differential-privacy noise to a metric of this task, such as dice_liver."""
     measure, region = split_name(metric, regions)
     return measure in task.noisy_metrics and not (region and measure == AUC)
 
 
 def noisy_metrics(plan: Plan, *, is_test: bool) -> tuple[str, ...]:
-    """Return the only metrics that leave with noise: the one that selects the model, and in a test a few more."""
+    """Return the metrics that a site sends in a job with noise on its scores; all others are withheld.
+
+    A validation sends only the metric by which the best model is selected. A test adds the task's default metric and,
+    if there are few regions, that metric for each region.
+    """
     task = plan.model.built_in_task
     if task is None:
         return ()

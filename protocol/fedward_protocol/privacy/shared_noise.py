@@ -16,13 +16,16 @@ from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
 
 
 def settings_of(plan: Plan) -> SharedNoise | None:
-    """Return the plan's settings of shared noise; None if each site adds all of its noise, or none."""
+    """Return the `sharedNoise` settings; None if each site adds all the noise itself, or the job is not private."""
     private = plan.training.differential_privacy
     return private.shared_noise if private else None
 
 
 def noise_parts(plan: Plan) -> int:
-    """Return the number of sites whose parts add up to the whole noise: the quorum without those that may collude."""
+    """Return the number of sites among which the noise's variance is divided; 1 without shared noise.
+
+    It is the quorum minus the sites that may collude with the hub.
+    """
     shared = settings_of(plan)
     return plan.rounds.quorum - shared.colluding_sites if shared else 1
 
@@ -60,7 +63,7 @@ def conflicts(plan: Plan) -> Iterator[str]:
 
 
 def job_mu(plan: Plan) -> float:
-    """Return μ of a private job that releases one noisy sum over all patients in each round."""
+    """Return the Gaussian-DP μ over all rounds of a job that releases one noisy sum over all patients in each round."""
     private = plan.training.differential_privacy
     assert private is not None
     if private.noise_multiplier is not None:
@@ -80,7 +83,7 @@ def job_epsilon(plan: Plan) -> float | None:
 
 
 def epsilon_alone(plan: Plan) -> float:
-    """Return the ε of a site's own part of the noise: what remains if all other sites collude with the hub."""
+    """Return a patient's ε if only their own site's share of the noise protects them, because all others collude."""
     private = plan.training.differential_privacy
     assert private is not None
     return gaussian_epsilon(job_mu(plan) * math.sqrt(noise_parts(plan)), private.delta)

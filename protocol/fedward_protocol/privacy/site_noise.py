@@ -1,4 +1,4 @@
-"""The noise that one site adds to a sum over its patients. Unlike `shared_noise`, it needs NumPy."""
+"""Compute the differential-privacy noise that one site adds to a sum over its patients."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from fedward_protocol.privacy.shared_noise import conflicts, noise_parts, settin
 from fedward_protocol.secure_aggregation import SHARED_NOISE_EXPONENT, resolution, weight_cap
 
 _LEAST_STEPS = 4
-"""Rounding steps in a standard deviation of a site's noise. From about two on, the sum of rounded parts cannot be told
-from their sum with independent rounding errors; with coarser steps, rounding would remove the other sites' noise."""
+"""The fewest quantisation steps of secure aggregation that one standard deviation of a site's noise must span.
+
+From about two on, rounding acts like independent noise. Coarser steps would round the noise away.
+"""
 _MOST_DEVIATIONS = 12
-"""The largest draw of the noise that is allowed for, in standard deviations."""
+"""The range of secure aggregation must leave room for noise of this many standard deviations."""
 
 
 def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int, largest_weight: float = 0.0) -> float:
@@ -25,12 +27,12 @@ def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int,
 
     Args:
         multiplier: the standard deviation of the whole noise divided by `sensitivity`; the same at all sites.
-        sensitivity: the largest L2 norm of one patient's part of the sum.
+        sensitivity: the largest L2 norm of one patient's contribution to the sum.
         patients: the site's number of training patients.
         largest_weight: the largest magnitude in the model that the site received.
 
     Raises:
-        ValueError: the plan has `conflicts`, or the noise would not reach the sum as it is drawn.
+        ValueError: the plan's settings do not allow shared noise, or rounding or overflow would change the noise.
     """
     if settings_of(plan) is None:
         return multiplier * sensitivity
@@ -43,9 +45,9 @@ def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int,
 
 
 def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int, largest_weight: float) -> None:
-    """Refuse noise that rounding would remove, or that could exceed the range of secure aggregation.
+    """Raise ValueError if rounding would remove a site's noise, or the update could overflow in secure aggregation.
 
-    No scan or label decides this.
+    `part` is the standard deviation of the site's share of the noise. The check reads no scan and no label.
     """
     cap, rate = weight_cap(plan), plan.training.optimizer.lr
     share = min(1.0, patients / cap)  # the range applies to the weighted update

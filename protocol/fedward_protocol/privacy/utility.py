@@ -15,11 +15,14 @@ from fedward_protocol.privacy.shared_noise import job_mu, noise_parts
 MOST_NOISE = 0.5
 """The largest acceptable `noise_to_signal`. Above it, the models measured on real data lost much of their accuracy."""
 _LEAST_KEPT = 0.1
-"""The smallest share of an update with which a linear head was measured to keep its AUC. With 0.01 it lost it."""
+"""A linear head gets a warning if the filter `percentile` keeps a smaller share of each update than this.
+
+The head was measured to keep its AUC with 0.1, and to lose it with 0.01.
+"""
 
 
 def noise_to_signal(plan: Plan, parameters: int, patients: Sequence[int]) -> float:
-    """Return the length of the noise in a private job's mean gradient, over the greatest length of that gradient.
+    """Return the L2 norm of the noise in a private job's mean gradient, divided by the largest norm of that gradient.
 
     The mean is over all steps and sites. With a `targetEpsilon`, more steps need just as much more noise as they
     average out, so the result does not depend on them.
@@ -45,7 +48,7 @@ def _mu(plan: Plan, patients: int) -> float:
 
 
 def can_be_estimated(plan: Plan) -> bool:
-    """Return whether a built-in task adds noise for each patient, so that `learning_warning` applies."""
+    """Return whether a job trains a built-in task with differential privacy, so that its noise can be estimated."""
     return plan.model.is_built_in and plan.training.differential_privacy is not None and plan.rounds.count > 0
 
 

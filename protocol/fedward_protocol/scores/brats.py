@@ -1,4 +1,4 @@
-"""When scores follow the convention of the BraTS challenge."""
+"""The tumour regions of the BraTS challenge, and whether a job's scores follow its conventions."""
 
 from __future__ import annotations
 

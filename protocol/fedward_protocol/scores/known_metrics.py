@@ -63,7 +63,7 @@ METRICS = (
 )
 """The well-known metrics, the most relevant first.
 
-If a name mentions several, the last row wins: dice_loss is a loss.
+If a name mentions several of them, the one that is listed last applies: dice_loss is a loss.
 """
 
 _BY_NAME = {metric.name: metric for metric in METRICS}
@@ -80,7 +80,7 @@ _SHARE_WORDS = frozenset({"normalized", "normalised", "similarity", "within"})
 
 
 def known_metric(name: str) -> Metric | None:
-    """Return the metric with exactly this name. Of a name such as val_hd95, unit and limits are not certain."""
+    """Return the well-known metric with exactly this name, or None. A name such as val_hd95 does not match."""
     return _BY_NAME.get(name)
 
 
@@ -108,7 +108,7 @@ def direction_of(name: str, regions: Collection[str] = ()) -> Direction | None:
 
 
 def needs_direction(name: str, regions: Collection[str] = ()) -> bool:
-    """Return whether nothing in a name shows that the default, to maximize it, or its opposite is right."""
+    """Return whether a metric's name leaves it open if a higher or a lower value is better."""
     return direction_of(name, regions) is None and not set(_words(name)) & (_HIGHER_WORDS | _INVERSIONS)
 
 

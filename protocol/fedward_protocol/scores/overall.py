@@ -14,7 +14,10 @@ from fedward_protocol.plan.evaluation import Evaluation
 from fedward_protocol.scores.known_metrics import Direction, direction_of
 
 WITHHELD = "withheld_after_departure"
-"""A metric without cases, which a gateway sends instead of a split's exact scores once that has lost a patient."""
+"""The name of a placeholder metric that a gateway sends instead of exact scores once a split has lost a patient.
+
+Scores from before and after the loss would reveal that patient's own score.
+"""
 
 
 class SiteMean(Protocol):
@@ -42,7 +45,7 @@ def mean_of_sites(means: Iterable[SiteMean]) -> float | None:
 
 
 def is_kept(score: float, best: float | None, direction: Direction) -> bool:
-    """Return whether a model replaces the best one so far. At equal scores it does, as it was trained longer."""
+    """Return whether a model with `score` replaces the best one so far. On a tie it does, as it was trained longer."""
     if best is None:
         return True
     is_worse = score > best if direction == "minimize" else score < best
@@ -50,7 +53,7 @@ def is_kept(score: float, best: float | None, direction: Direction) -> bool:
 
 
 def is_gain(score: float, best: float | None, direction: Direction) -> bool:
-    """Return whether a model is better than all before it, which renews `rounds.patience`."""
+    """Return whether `score` is strictly better than `best`, which resets the counter of early stopping."""
     return score != best and is_kept(score, best, direction)
 
 

@@ -8,12 +8,15 @@ from fedward_protocol.plan import MOST_METRICS, Plan, metric_name, needed_metric
 from fedward_protocol.scores.known_metrics import METRICS
 
 MEASURES = tuple(each.name for each in sorted(METRICS, key=lambda each: each.region_rank) if each.region_rank)
-"""What is measured of each region. If a job allows too few metrics, the last ones are reported only as means."""
+"""The metrics that segmentation reports for each region, in order of priority.
+
+If `evaluation.maxMetrics` is too low for all, the last ones are reported only as means over the regions.
+"""
 _ET_PRESENT = "dice_et_present"
 """`dice_et` without the cases that have no enhancing tumour."""
 
 TOO_LARGE = "too_large"
-"""The share of a case's regions whose prediction has over `MOST_VOLUME_RATIO` times the label's voxels."""
+"""The metric for the share of a case's regions whose prediction is more than twice as large as the true mask."""
 TOO_MANY_PIECES = "too_many_pieces"
 """The share of a case's regions that are predicted in too many connected components.
 
@@ -31,7 +34,7 @@ SPARE_PIECES = 5
 WAS_POOR = "was_poor"
 """The metric that is 1 if a case's mean Dice is below `POOR_DICE`, and otherwise 0."""
 WAS_DOUBTED = "was_doubted"
-"""The metric that is 1 if `fedward predict` would give the case a note because of its confidence."""
+"""The metric that is 1 if `fedward predict` would flag the case for its low confidence, and otherwise 0."""
 WAS_POOR_AND_DOUBTED = "was_poor_and_doubted"
 DOUBTS = (WAS_POOR, WAS_DOUBTED, WAS_POOR_AND_DOUBTED)
 AUXILIARY = (*EXCESS, *DOUBTS)
@@ -40,16 +43,19 @@ _WITHOUT = "without_"
 
 
 def without_channel(channel: str, channels: Sequence[str] = ()) -> str:
-    """Return the name of a case's mean Dice when one of the `channels` of `data.modalities` is left out.
+    """Return the name of the metric for the mean Dice when `channel` is left out of the input, such as without_t1c.
 
-    A metric's name has only Latin letters. If that makes two channels alike, all are named by their positions.
+    Metric names allow only ASCII. If two of the job's `channels` would get the same name, all are named by position.
     """
     are_distinct = len({metric_name(_WITHOUT + each) for each in channels}) == len(channels)
     return metric_name(_WITHOUT + channel) if are_distinct else f"{_WITHOUT}channel_{channels.index(channel)}"
 
 
 def auxiliary_among(names: Collection[str]) -> set[str]:
-    """Return those of some metrics that are `AUXILIARY`, or are a Dice without a channel."""
+    """Return those of `names` that the report turns into sentences instead of showing them in tables.
+
+    They are the metrics of oversized, scattered, poor or doubted predictions, and the Dice with a channel left out.
+    """
     return {name for name in names if name in AUXILIARY or name.startswith(_WITHOUT)}
 
 
@@ -66,7 +72,7 @@ def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_
 
 
 def of_regions(measure: str, plan: Plan) -> list[str]:
-    """Return the name of a measure's metric for each region that the plan lists, such as dice_liver."""
+    """Return the per-region names of a metric: "dice" gives dice_liver and so on for each region in `data.regions`."""
     return [f"{measure}_{region}" for region in plan.data.regions or ()]
 
 
@@ -106,5 +112,8 @@ def revealing_metrics(
 
 
 def _second_region(regions: set[str], padded: set[str], counts: Mapping[str, int]) -> str:
-    """Return the region's metric with the fewest cases, apart from the alphabetically first one in `padded`."""
+    """Return the per-region metric with the fewest cases, other than the alphabetically first one in `padded`.
+
+    `padded` holds the metrics whose true number of cases must stay hidden.
+    """
     return min(regions - {min(padded)}, key=lambda name: (counts[name], name))

@@ -13,7 +13,7 @@ IN_A_SCRAPE = 16_384
 
 
 def most_important(names: Iterable[str], score: str, most: int) -> list[str]:
-    """Return at most `most` names: the job's `score` or else dice first, and overall metrics before a region's."""
+    """Return up to `most` metric names: first `score` (dice if empty), then overall metrics, then per-region ones."""
     first = score or "dice"
 
     def rank(name: str) -> tuple[bool, bool, str]:

@@ -19,7 +19,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 @dataclass(frozen=True, slots=True)
 class Summaries:
-    """What intervals and a pooled AUC need beyond means.
+    """The statistics that a site sends with an evaluation besides its means, for confidence intervals and a pooled AUC.
 
     Attributes:
         moments: the sums of each metric.

@@ -25,14 +25,17 @@ _LONGEST_STEP = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Coefficient:
-    """A coefficient with Wald's interval, and an estimate of how far merged cells can have moved it."""
+    """A calibration slope or intercept with Wald's interval, and its estimated error from merged histogram bins."""
 
     estimate: Estimate
     binning_error: float
 
 
 def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Coefficient | None:
-    """Return slope or intercept; None if cases are too few, a probability is 0 or 1, or there is no optimum."""
+    """Return the calibration slope of all sites' cases together, or without `is_slope` the intercept.
+
+    Return None if there are too few cases, a predicted probability is exactly 0 or 1, or the fit does not converge.
+    """
     groups = {1: [site.positive for site in sites], 0: [site.negative for site in sites]}
     if min(sum(group.cases for group in side) for side in groups.values()) < _FEWEST_CASES:
         return None
@@ -103,7 +106,10 @@ class _Regression:
 
 
 def _extremes(cell: Cell) -> Iterator[Floats]:
-    """Yield bins with a cell's mean and variance: one case far above the rest, one far below, and two halves."""
+    """Yield three extreme distributions of bin numbers that have a histogram cell's mean and variance.
+
+    They have one case far above the rest, one case far below the rest, and two equal halves.
+    """
     mean = cell.sum / cell.cases
     deviation = math.sqrt(cell.cases * cell.squares - cell.sum**2) / cell.cases
     others = min(cell.cases - 1, 1000)

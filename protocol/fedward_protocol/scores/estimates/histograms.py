@@ -34,7 +34,10 @@ SATURATED_BINS = tuple(round(math.asinh(logit) * _BINS_PER_UNIT) for logit in _L
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """Cases with similar scores. A patient counts in one cell only, so merged cells never overstate their patients."""
+    """One or more neighbouring bins of a histogram: its cases, and the sums of their bin numbers and of the squares.
+
+    Each patient is counted in one cell only, so `patients` can be added up when cells are merged.
+    """
 
     cases: int = 0
     patients: int = 0
@@ -92,9 +95,9 @@ class Histogram:
 
     Attributes:
         auc: The site's own AUC, from the exact scores.
-        threshold: The probability from which the class counted as predicted, for the groups' `correct`.
+        threshold: The probability from which the class counted as predicted, when the correct decisions were counted.
         is_most_probable: Whether the class instead counted as predicted if it was its target's most probable one.
-            Only the built-in task states either rule, and only since version 0.4.
+            If neither this nor `threshold` is set, the site has not stated its rule.
     """
 
     positive: Group = Group()
@@ -140,9 +143,10 @@ def histograms_of(found: Mapping[str, Predictions]) -> dict[str, Histogram]:
 
 
 def protect(histogram: Histogram, min_cases: int) -> Histogram:
-    """Merge cells until each has `min_cases` patients.
+    """Merge a histogram's neighbouring cells until each has `min_cases` patients, so that it may leave the site.
 
-    If one group is too small the result is empty: the other's size and the site's total would reveal its size.
+    If the positive or the negative patients are too few, the whole result is empty. Otherwise their number would follow
+    from the other group's size and the site's total.
     """
     if min_cases <= 1:
         return histogram
@@ -166,7 +170,7 @@ def logit_at(bins: Floats) -> Floats:
 
 
 def position_of(scores: Floats) -> Floats:
-    """Return unrounded bin numbers. They are even in asinh(logit), which still separates 0.9999 from 0.99999."""
+    """Map probabilities to unrounded bin numbers, evenly spaced in asinh(logit) to resolve values near 0 and 1."""
     with np.errstate(divide="ignore"):
         logits = np.log(scores) - np.log1p(-scores)
     return np.asarray(np.arcsinh(np.clip(logits, *_LOGITS)) * _BINS_PER_UNIT)

@@ -67,7 +67,7 @@ def weighted_share(shares: Sequence[tuple[Estimate, int]], biases: Sequence[floa
 
 
 def wilson_count(estimate: Estimate) -> float | None:
-    """Return the number of independent observations that gives this interval of Wilson; None without an interval."""
+    """Return the sample size for which Wilson's interval equals that of `estimate`; None if it has no interval."""
     limit = estimate.high if estimate.value < 0.5 else estimate.low
     if limit is None or limit == estimate.value:
         return None

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from fedward_protocol.scores.estimates.intervals import Estimate, t_quantile, wilson_interval
 
 FEWEST_PATIENTS = 3
-"""Fewer patients get no interval."""
+"""The fewest patients for which a confidence interval is computed."""
 
 UNLIMITED = (-math.inf, math.inf)
 
@@ -105,7 +105,7 @@ def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> 
 
 
 def _applicable(limits: tuple[float, float], moments: Moments) -> tuple[float, float]:
-    """Drop the limits that the scores exceed, as a Dice in per cent exceeds the upper one."""
+    """Return a score's nominal range, without any limit that the data exceed, as a Dice in per cent exceeds 1."""
     lowest, highest = limits
     if moments.mean < lowest:
         return UNLIMITED

@@ -31,9 +31,9 @@ from fedward_protocol.scores.estimates.predictions import Floats
 from fedward_protocol.scores.estimates.roc import Point, hanley_variance
 
 _FEWEST_DEVIATIONS = 3
-"""A number of patients below so many deviations of its noise may be zero, so nothing is divided by it."""
+"""A score is computed only if its noisy number of patients is at least this many standard deviations of the noise."""
 _CANDIDATES = np.linspace(0, 1, 1001)
-"""The true values that an interval tries."""
+"""The grid of possible true scores that is searched for the limits of a confidence interval."""
 
 # Each of these turns a group's entries into numbers of patients.
 _COUNT = np.eye(GROUP_ENTRIES)[0] / COUNT_WEIGHT
@@ -56,7 +56,7 @@ class NoisyScore:
 
 @dataclass(frozen=True, slots=True)
 class NoisySummary:
-    """All that leaves of one evaluation with `evaluation.noise`: the sums of each metric, and of each class."""
+    """The noisy sums of each metric and class: all that a site sends of an evaluation with `evaluation.noise`."""
 
     means: Mapping[str, NoisySums] = field(default_factory=dict)
     classes: Mapping[str, NoisySums] = field(default_factory=dict)
@@ -72,7 +72,10 @@ class NoisySummary:
             sums.check(2 * GROUP_ENTRIES)
 
     def scores(self) -> dict[str, tuple[float, int]]:
-        """Return value and patients of each metric that the noise does not hide; `auc` is the mean over classes."""
+        """Return each metric's estimate and number of patients, unless its patients are too few for the noise.
+
+        `auc` is the mean over the classes.
+        """
         found = {name: mean_score(sums) for name, sums in self.means.items()}
         scores = {name: (each.estimate.value, each.patients) for name, each in found.items() if each}
         if aucs := [auc for sums in self.classes.values() if (auc := auc_score(sums))]:
@@ -80,7 +83,7 @@ class NoisySummary:
         return scores
 
     def thresholds(self) -> dict[str, float]:
-        """Return for each class the one of `THRESHOLDS` with the highest sensitivity plus specificity."""
+        """Return for each class the threshold, from a fixed grid, with the highest sensitivity plus specificity."""
         found = {name: _best_threshold(sums) for name, sums in self.classes.items()}
         return {name: threshold for name, threshold in found.items() if threshold is not None}
 
@@ -114,7 +117,7 @@ def mean_score(sums: NoisySums) -> NoisyScore | None:
 
 
 def auc_score(sums: NoisySums) -> NoisyScore | None:
-    """Return a class's AUC; None if its patients, or the others, are too few for the noise."""
+    """Estimate a class's AUC from its noisy sums; None if positive or negative patients are too few for the noise."""
     if not _has_both_groups(sums):
         return None
     positive, negative = _groups(sums)
@@ -133,8 +136,8 @@ def auc_score(sums: NoisySums) -> NoisyScore | None:
 def binning_error(sums: NoisySums) -> float:
     """Estimate how far the AUC is from that of the exact scores, because the order within a bin is unknown.
 
-    With all patients in one bin it can be off by a half. With narrower bins, both the tied pairs and the excess of
-    ordered ones among them fall in proportion.
+    The estimate is t² / 2, where t is the share of positive-negative pairs that fall into the same bin. So it is a half
+    if all patients are in one bin, and shrinks quickly as they spread over more bins.
     """
     if not _has_both_groups(sums):
         return 0.0
@@ -143,7 +146,10 @@ def binning_error(sums: NoisySums) -> float:
 
 
 def decision_scores(sums: NoisySums, threshold: float) -> dict[str, NoisyScore]:
-    """Return sensitivity and specificity, interpolated if the threshold is not among `THRESHOLDS`."""
+    """Estimate sensitivity and specificity at a threshold, interpolating between the fixed thresholds of the sums.
+
+    A score is left out if its patients are too few for the noise, or the threshold lies outside the fixed ones.
+    """
     inside = min(max(threshold, THRESHOLDS[0]), THRESHOLDS[-1])
     logit = math.log(inside / (1 - inside))
     above = np.array([np.interp(logit, LOGITS, column) for column in _ABOVE.T])
@@ -159,7 +165,10 @@ def decision_scores(sums: NoisySums, threshold: float) -> dict[str, NoisyScore]:
 
 
 def interpolation_errors(sums: NoisySums, threshold: float) -> dict[str, float]:
-    """Return the largest error of each of `decision_scores` from interpolation; empty for one of `THRESHOLDS`."""
+    """Return how far sensitivity and specificity at `threshold` can be off because they are interpolated.
+
+    The result is empty if the sums were counted at exactly this threshold.
+    """
     if np.isclose(THRESHOLDS, threshold, rtol=1e-9, atol=0).any():
         return {}
     above = int(np.searchsorted(THRESHOLDS, threshold))
@@ -216,6 +225,9 @@ def _share(value: float) -> float:
 
 
 def _interval(value: float, variance: Floats, margin: float = 0.0) -> Estimate:
-    """Return the range of `_CANDIDATES` that fit a value, given the variance under each, widened by a margin."""
+    """Return `value` with its 95 % interval: the true scores from which it is at most 1.96 standard deviations away.
+
+    `variance` has an entry for each possible true score on a grid from 0 to 1. The interval is widened by `margin`.
+    """
     fitting = [value, *_CANDIDATES[(_CANDIDATES - value) ** 2 <= Z**2 * variance].tolist()]
     return Estimate(value, _share(min(fitting) - margin), _share(max(fitting) + margin))

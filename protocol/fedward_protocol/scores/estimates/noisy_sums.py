@@ -50,7 +50,7 @@ class NoisySums:
         return NoisySums(values, math.hypot(self.deviation, other.deviation))
 
     def check(self, *lengths: int) -> None:
-        """Raise ValueError unless the numbers are finite, and as many as one of `lengths`."""
+        """Raise ValueError unless the number of sums is one of `lengths`, the sums are finite, and they have noise."""
         if len(self.values) not in lengths:
             raise ValueError(f"noisy sums have {len(self.values)} entries")
         if not (all(abs(each) < _LARGEST for each in self.values) and 0 < self.deviation < _LARGEST):

@@ -32,7 +32,11 @@ class Predictions:
 def by_class(
     scores: ArrayLike, labels: ArrayLike, patients: Iterable[Hashable] | None, classes: Sequence[str] | None = None
 ) -> dict[str, Predictions]:
-    """Return each class's predictions; `histograms.histograms` describes the arguments."""
+    """Split a classifier's probabilities and labels into one-against-the-rest predictions, by the name of each class.
+
+    `scores` has the shape (cases,) or (cases, classes). `labels` holds class numbers, or 0 and 1 in the shape of
+    `scores`, with NaN for unknown. Without `patients` each case is a patient, and without `classes` they are numbered.
+    """
     probabilities = _columns(scores, "scores")
     truth = _columns(labels, "labels")
     cases, width = probabilities.shape
@@ -98,7 +102,7 @@ def _one_hot(labels: Floats, width: int) -> Floats:
 
 
 def _names(classes: Sequence[str] | None, width: int, *, is_binary: bool) -> dict[int, str]:
-    """Name the columns to report. Of two exclusive classes the first only mirrors the second."""
+    """Return the class name of each score column to report. Of two exclusive classes, only the second is reported."""
     names = [str(name) for name in (range(width) if classes is None else classes)]
     if is_binary and len(names) in (1, 2):
         return {1: names[-1]}

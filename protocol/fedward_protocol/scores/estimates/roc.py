@@ -58,9 +58,10 @@ def per_class(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, list[Histog
 
 
 def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
-    """Return a class's pooled AUC. The interval spans DeLong's, on the logit scale and with binning, and Newcombe's.
+    """Return one class's AUC over all sites with its 95 % interval; None without both positive and negative cases.
 
-    DeLong's alone is too short where few pairs are in the wrong order, and has no width where none is.
+    The interval covers both DeLong's (on the logit scale, widened for binning) and Newcombe's. DeLong's alone is too
+    short where few pairs are in the wrong order, and has no width where none is.
     """
     if not _has_both_labels(sites):
         return None
@@ -166,7 +167,7 @@ class _Pool:
         self.directions = ((self.positive, self.negative), (self.negative, self.positive))
 
     def auc(self) -> float:
-        """Count the pairs in the right order by their bins, then replace each site's own pairs by its exact count."""
+        """Return the pooled AUC. Pairs of cases are compared by their bins across sites, and exactly within one."""
         ordered = self.positive.total @ _below(self.negative.total)
         for site, positive, negative in zip(self.sites, self.positive.sites, self.negative.sites, strict=True):
             if site.auc is not None:
@@ -175,7 +176,7 @@ class _Pool:
         return min(1.0, max(0.0, float(ordered / self.pairs)))
 
     def sampling_variance(self) -> float:
-        """Return DeLong's variance: over both groups, the variance of a case's placement by the effective cases."""
+        """Return DeLong's variance of the pooled AUC, with effective sample sizes for patients with several cases."""
         variance = 0.0
         for own, other in self.directions:
             shares = _below(other.total) / other.cases
@@ -255,7 +256,7 @@ def effective_cases(groups: Sequence[Group]) -> float:
 
 
 def _range(cell: Cell) -> tuple[int, int]:
-    """Return start and stop of the bins, counted from 0, whose mean and variance are the cell's."""
+    """Return start and stop of the bins, counted from 0, over which an even spread has the cell's mean and variance."""
     centre = cell.sum / cell.cases + LAST_BIN
     variance = (cell.cases * cell.squares - cell.sum**2) / cell.cases**2
     radius = (math.sqrt(12 * variance + 1) - 1) / 2

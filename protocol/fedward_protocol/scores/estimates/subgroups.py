@@ -44,7 +44,7 @@ class Decisions:
 
 @dataclass(frozen=True, slots=True)
 class SubgroupSums:
-    """One metric or class of the test patients who have one value in a column.
+    """A site's sums for one metric or class within a subgroup of its test patients, such as those with sex "female".
 
     Attributes:
         column: The column that defines the subgroup, as the plan spells it.
@@ -79,7 +79,10 @@ class SubgroupSums:
 
 
 def auc_of_subgroup(sites: Sequence[SubgroupSums]) -> Estimate | None:
-    """Return the mean of the sites' AUCs, weighted by their pairs. A site's interval counts its patients."""
+    """Return a subgroup's AUC: the mean of the sites' AUCs, weighted by their numbers of positive-negative pairs.
+
+    The confidence interval takes patients, not cases, as the independent units.
+    """
     aucs = [
         (_site_auc(site.auc, site.positive, site.negative), site.positive.cases * site.negative.cases)
         for site in sites

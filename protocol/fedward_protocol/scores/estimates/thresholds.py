@@ -58,10 +58,10 @@ def choose_thresholds(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, flo
 
 
 def at_threshold(histogram: Histogram, threshold: float) -> Histogram:
-    """Count the right decisions again, for cases that are called positive from a probability upwards.
+    """Return the histogram with its numbers of correct decisions recounted for another probability threshold.
 
-    Unless the site has counted at this threshold, a cell with cases on both sides of it is divided by proportion.
-    `decision_errors` bounds the effect.
+    Unless the site has counted at this threshold, a cell with cases on both sides of it is divided as if they were
+    spread evenly. `decision_errors` bounds the error of that.
     """
     if histogram.threshold == threshold:
         return histogram
@@ -72,7 +72,10 @@ def at_threshold(histogram: Histogram, threshold: float) -> Histogram:
 
 
 def decision_errors(sites: Sequence[Histogram], threshold: float) -> tuple[int, int]:
-    """Return by how many positive and how many negative cases the sum of `at_threshold` can be wrong, at worst."""
+    """Return the worst-case errors in the numbers of true positives and true negatives at `threshold`, over all sites.
+
+    They arise where a site has counted at another threshold, so that the numbers are estimated from its histogram.
+    """
 
     def error(groups: Iterable[Group]) -> int:
         counts = [(0, 0, 0), *(_cases_from(group, threshold) for group in groups)]
