@@ -42,7 +42,7 @@ from fedward_server.unmasking import UnmaskedMean
 LARGEST_BLOCK = 65_536
 """The most elements in a block: 256 KiB of fp32, so that a sum, a product and an update's block fit a core's cache."""
 ALL_BLOCKS = 1 << 20
-"""The most elements in all sites' blocks together: more sites make the blocks smaller, not the memory larger."""
+"""The most elements read from all sites' updates at a time. More sites mean smaller blocks, not more memory."""
 SMALLEST_BLOCK = 4_096
 
 
@@ -87,7 +87,10 @@ class Updates:
 
 
 Combine = Callable[[Sequence[Values]], Values]
-"""Aggregates one block: (sites, block) → (block,). It works element by element, so block sizes do not change a bit."""
+"""A function that aggregates the same block of all sites' updates: (sites, block) → (block,).
+
+It works element by element, so the result does not depend on the size of the blocks.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,10 +107,10 @@ class Combination:
 
 
 def weighted_sum(factors: Sequence[float]) -> Combine:
-    """Return a function that sums blocks times `factors`, in float32.
+    """Return a function that computes the sum of the sites' blocks, each times its factor, in float32.
 
-    Over n sites that errs by at most n × 2⁻²⁴ of the updates' size, far less than what the sum loses when it is added
-    to float32 weights, and takes half the time of float64.
+    With n sites, the rounding error is at most n × 2⁻²⁴ of the updates' size. That is far less than the error of adding
+    the sum to float32 weights, and it takes half the time of float64.
     """
 
     def combine(rows: Sequence[Values]) -> Values:
@@ -203,7 +206,7 @@ RULES: Mapping[type, Callable[[Any, Updates], Combination]] = {
 
 
 def initial_moments(rule: Aggregation) -> tuple[float, ...]:
-    """Return the value that each of the rule's moments starts from; empty where it keeps none."""
+    """Return the initial value of each state tensor of the server optimiser, such as its momentum, if it has any."""
     match rule:
         case FedAvgM():
             return (0.0,)
@@ -244,7 +247,7 @@ def optimize(rule: Aggregation, moments: Sequence[Values], average: Values) -> V
 
 @dataclass(frozen=True, slots=True)
 class Aggregated:
-    """The next global model: the digest of its file, and each site's share in it and the measure of its update."""
+    """The result of a round: the new model's digest, and by site the weight of its update and its norm and cosines."""
 
     model: FileDigest
     shares: dict[str, float]
@@ -263,7 +266,7 @@ def check_enough(rule: Aggregation, updates: int) -> None:
 
 
 def prepare(rule: Aggregation, updates: Updates) -> Combination:
-    """Make a rule ready for one round's updates.
+    """Return the weights and the block function with which an aggregation rule combines this round's updates.
 
     Raises:
         RefusedError: QUORUM_LOST.
@@ -329,7 +332,9 @@ def aggregate(
 def aggregate_round(
     state: JobState, round_number: int, arrived: Sequence[tuple[UpdateArrived, Path]], models: Models
 ) -> Aggregated:
-    """Aggregate a round's updates, given with their files, into the model of that round; leave out absurd ones.
+    """Aggregate a round's updates, given with their files, and write that round's model.
+
+    An update is left out if its norm is vastly larger than those of the others.
 
     Raises:
         RefusedError: STORAGE_FULL, and it may be tried again; or the rule cannot make a model from these updates.

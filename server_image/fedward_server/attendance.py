@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 
 
 class Attendance:
-    """Serves the sites' streams."""
+    """Serves each site's bidirectional `Attend` stream, which carries its instructions, heartbeats and evaluations."""
 
     def __init__(self, job: Job) -> None:
         self._job = job
@@ -100,7 +100,7 @@ class Attendance:
                 await wait_for_change(job.clock, changed, heartbeat_at)
 
     async def _receive(self, session: Session, messages: AsyncIterator[pb.SiteMessage]) -> None:
-        """Take the site's messages until the stream ends; then its session is over."""
+        """Process a site's incoming messages until its stream ends, and then mark the session as over."""
         try:
             async for message in messages:
                 self._job.connections.seen(session.site, self._job.clock.now())

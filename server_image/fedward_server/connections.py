@@ -13,7 +13,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 HEARTBEAT_S = 2.0
 """How often both ends send a heartbeat."""
 SILENCE_S = 8.0
-"""A site is lost after so long without a message: four heartbeats, and below the documented 10 s."""
+"""A site counts as disconnected after this many seconds without a message. That is four missed heartbeats."""
 
 
 @dataclass(eq=False)

@@ -13,7 +13,10 @@ from fedward_server.state import JobState, Phase, Step
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """The sites whose results are expected, have arrived, or are disconnected; times are Unix seconds."""
+    """The input for deciding whether a phase ends: which sites are expected, have sent their result, or are away.
+
+    `arrived` has the Unix time of each site's result, and `away` the time since which a site is disconnected.
+    """
 
     expected: frozenset[str]
     arrived: Mapping[str, float]
@@ -31,14 +34,14 @@ class Proceed:
 
 @dataclass(frozen=True, slots=True)
 class QuorumLost:
-    """Too few sites are left."""
+    """The verdict that the job fails, because only `left` sites remain and the quorum needs more."""
 
     left: int
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Decide again at `until`, or when something happens."""
+    """The decision to do nothing until the Unix time `until` or the next event. None waits only for an event."""
 
     until: float | None
 
@@ -95,7 +98,7 @@ def end_evaluation(delivery: Delivery, rounds: Rounds, opened: float, now: float
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """Record this event, then decide again."""
+    """The decision to append an event to the job's journal, and then to decide again."""
 
     event: events.AnyEvent
 
@@ -165,9 +168,10 @@ def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Rec
 
 
 def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
-    """Wait or fail if fewer than a quorum of the round's masking sites are connected; otherwise return None.
+    """Handle a round of secure aggregation in which fewer than a quorum of its sites are still connected.
 
-    Only another attempt has new masks, so this one fails as soon as enough of the job's sites are there to start it.
+    Return None if that is not so. Only a new attempt has new masks, so this attempt fails as soon as enough of the
+    job's sites are connected to start one, or too few can ever be. Until then it waits.
     """
     rounds = state.plan.rounds
     masking = state.masking

@@ -39,7 +39,7 @@ class Report(Record):
 
 
 class Release(Record):
-    """What the hospital's gateway did to an update."""
+    """A gateway's report on an update that it sent: the privacy filters that it applied, and their ε and δ."""
 
     filters: tuple[str, ...]
     epsilon: float
@@ -69,16 +69,16 @@ class Cases(Record):
 
 
 class Measure(Record):
-    """An update compared with the others of its round."""
+    """The L2 norm and direction of one site's update, compared with those of the other updates of its round."""
 
     norm: float
-    """The L2 norm of the shared weights."""
+    """The L2 norm of the update, over the weights that the sites train and share."""
     expected_norm: float | None = None
-    """The median of the comparable sites' norms, adjusted for steps and cases; None if no site is comparable."""
+    """The norm that the other sites' updates suggest: their median, adjusted for steps and cases; None if unknown."""
     cosine: float | None = None
-    """The mean cosine with the other updates."""
+    """The mean cosine similarity between this update and each of the others."""
     others_cosine: float | None = None
-    """The mean cosine among the other updates."""
+    """The mean cosine similarity between pairs of the other updates."""
     is_opposed: bool = False
     is_refused: bool = False
     """Whether the update was left out of the model."""
@@ -115,7 +115,7 @@ class SiteFailed(Event):
     reason: Reason
     message: str
     crash: str = Field("", exclude_if=lambda value: not value)
-    """Where the site's program failed, if its hospital has sent that."""
+    """The exception type, file and line of the crash of the site's program; empty unless the hospital sent them."""
 
 
 class SiteDismissed(Event):
@@ -165,7 +165,7 @@ class UpdateArrived(Event):
     nbytes_down: int = Field(0, exclude_if=lambda value: not value)
     """The bytes that the site downloaded for this round; 0 stands for one whole model."""
     norm: float | None = Field(None, exclude_if=lambda value: value is None)
-    """The L2 norm of the shared weights; None with secure aggregation, and before version 0.6."""
+    """The L2 norm of the update over the trained, shared weights; None if it is masked, or in a journal before 0.6."""
 
 
 class RoundClosed(Event):
@@ -180,7 +180,7 @@ class RoundClosed(Event):
 
 
 class ModelMade(Event):
-    """A global model is durable; it opens the next round, or the final evaluation after the last one."""
+    """A new global model is on disk. This opens the next round or, after the last round, the final evaluation."""
 
     kind: Literal["ModelMade"] = "ModelMade"
     model: Model
@@ -212,7 +212,7 @@ class ModelSelected(Event):
 
 
 class SiteTested(Event):
-    """A site evaluated the delivered model on its test cases, after `round`."""
+    """A site has evaluated the delivered model on its test cases. `round` is the job's last round, not the model's."""
 
     kind: Literal["SiteTested"] = "SiteTested"
     site: str

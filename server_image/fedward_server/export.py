@@ -28,7 +28,7 @@ from fedward_server.state import JobState, replay
 PLAN, HISTORY, MODEL, END = "plan.json", "history.bin", "model.safetensors", "end"
 """The file names in the tar stream.
 
-The history is a series of length-prefixed `Observation` messages, the status first. The empty file `END` marks a
+The history is a series of length-prefixed `Observation` messages, the status first. The empty file "end" marks a
 complete stream.
 """
 

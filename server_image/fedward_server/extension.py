@@ -12,7 +12,7 @@ from fedward_server.state import replay
 
 
 def obstacle(folder: Path, before: Plan, longer: Plan, now: float) -> str | None:
-    """Return why the job in a state folder cannot take more rounds at Unix time `now`, or None.
+    """Return why the job stored in `folder` cannot continue with the plan `longer`, which has more rounds, or None.
 
     Raises:
         JournalError: the journal cannot be read.
@@ -32,7 +32,10 @@ def obstacle(folder: Path, before: Plan, longer: Plan, now: float) -> str | None
 
 
 async def extend(folder: Path, before: Plan, longer: Plan) -> None:
-    """Replace the journal by the one that the longer plan would have at this point: without a final evaluation."""
+    """Rewrite the journal in `folder`, so that a job continues with the plan `longer`, which has more rounds.
+
+    The events after the last model of the plan `before`, such as the final evaluation, are dropped.
+    """
     history = [
         event.model_copy(update={"plan": longer.digest()}) if isinstance(event, events.AttemptStarted) else event
         for event in _until_last_model(folder, before)

@@ -31,7 +31,7 @@ INITIAL_MODEL_RETRY_S = 0.1
 
 _AT_ONCE = float("-inf")
 _OF_ONE_SITE = (events.SiteJoined, events.UpdateArrived, events.MaskingPosted)
-"""Events that give no other site anything new to do."""
+"""The events that concern only the site that caused them, so that the other sites' streams need not wake up."""
 
 log = logging.getLogger(__name__)
 
@@ -85,7 +85,7 @@ class Job:
         return self._layout
 
     async def exponents(self) -> Sequence[int]:
-        """Return the exponents of the tensors' fixed-point ranges; empty except while sites mask their updates."""
+        """Return the exponent of each tensor's fixed-point range in secure aggregation; empty unless sites mask."""
         masking, model = self.state.masking, self.state.latest
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
@@ -123,14 +123,14 @@ class Job:
         self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) else None)
 
     def _take_fetched(self, site: str) -> int:
-        """Return the bytes that a site has fetched since the last call; 0 for one whole model."""
+        """Return and reset the bytes that a site has requested for download; 0 stands for one whole model."""
         fetched = self.connections.of(site).fetched
         nbytes = sum(fetched.values())
         fetched.clear()
         return 0 if self.state.latest and nbytes == self.state.latest.nbytes else nbytes
 
     async def run(self, initial: Path) -> None:
-        """Move the job on until it is over; `initial` is where the initial model appears."""
+        """Run the job until it has completed or failed. `initial` is the path where the initial model will appear."""
         with self.changes.subscribe() as changed:
             await asyncio.to_thread(self._delete_unneeded, self.state)
             while not self.state.is_over:
@@ -191,7 +191,7 @@ class Job:
     def _make_model(
         self, state: JobState, round_number: int, updates: Sequence[tuple[events.UpdateArrived, Path]]
     ) -> Aggregated:
-        """Write a round's model, and the patch that leads to it."""
+        """Aggregate a round's updates into a model file, and write the patch from the previous model to it."""
         made = aggregate_round(state, round_number, updates, self.models)
         if state.latest is None:
             return made
@@ -216,7 +216,7 @@ class Job:
         return _AT_ONCE
 
     def lost(self, site: str) -> None:
-        """Count and log a lost site."""
+        """Log that a site's connection was lost, and count it for the metrics."""
         self.connections.of(site).losses += 1
         log.warning("site lost", extra={"site": site, "round": self.state.round})
 

@@ -57,11 +57,13 @@ class Journal:
         await self._run(self._append, *happened)
 
     async def read(self, after: int = 0) -> tuple[int, list[events.AnyEvent]]:
-        """Return the number of the last event, and the events after the `after`-th."""
+        """Return the sequence number of the last event, and the events whose numbers are above `after`."""
         return await self._run(self._read, after)
 
     async def pages(self, after: int = 0) -> AsyncIterator[tuple[int, list[events.AnyEvent]]]:
-        """Yield what `read` returns in parts: the history of many sites and rounds does not fit in memory.
+        """Yield the events whose numbers are above `after` in small batches, each with the number of its last event.
+
+        The whole history of a job with many sites and rounds would not fit in memory.
 
         Raises:
             JournalError: an event cannot be read.

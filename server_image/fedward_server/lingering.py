@@ -8,13 +8,16 @@ from fedward_server.job import Job
 LINGER_S = 10.0
 """How long connected sites have to receive the job's outcome, and to request the model."""
 PAUSE_S = 60.0
-"""How long to wait after a model's latest chunk, so that a gateway can restart or a trainer hand over its files."""
+"""The seconds to stay up after a site last downloaded a chunk of the delivered model.
+
+In this time, a gateway can restart and resume, or a trainer can hand over its files.
+"""
 LONGEST_S = 3600.0
 """The longest wait for sites after the job's end, unless a round's deadline is longer."""
 
 
 async def wait_for_sites(job: Job) -> None:
-    """Wait until each site has disconnected with no download of the model unfinished, or has timed out."""
+    """After the job's end, wait until every site has disconnected with no download unfinished, or has timed out."""
     ended_at = job.clock.now()
     latest = ended_at + max(LONGEST_S, job.plan.rounds.deadline_s)
     with job.changes.subscribe() as changed:

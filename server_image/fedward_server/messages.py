@@ -138,7 +138,7 @@ def check_round(header: pb.UpdateHeader, state: JobState) -> None:
 
 
 def is_acknowledged(header: pb.UpdateHeader, state: JobState) -> bool:
-    """Return whether this very update was acknowledged before, so that the receipt is only repeated."""
+    """Return whether the site's last accepted update has this attempt, round and digest, so that this is a retry."""
     return state.sites[header.site].receipt == (header.job.attempt, header.round, header.digest)
 
 
@@ -186,9 +186,9 @@ def release_message(release: events.Release | None) -> pb.Release | None:
 
 
 def _contributed_round(state: JobState, site: str) -> int | None:
-    """Return the last aggregated round with an update of the site, or 0; None if the model has no local layers.
+    """Return the last aggregated round that included an update of the site, or 0; None without `model.local`.
 
-    The site needs this to distinguish lost local layers from a late start.
+    The site needs this to tell whether it has lost the layers that it keeps to itself, or has not trained them yet.
     """
     if not state.plan.model.local:
         return None
@@ -342,7 +342,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
 
 
 class History:
-    """Turns events into the history that observers read: a closed round is complete once its model is made."""
+    """Converts journal events into the observations that the hub reads. A round appears once its model is stored."""
 
     def __init__(self) -> None:
         self._opened_at = 0.0

@@ -232,10 +232,10 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
 
 
 def stages_of(update: events.UpdateArrived, opened_at: float) -> dict[str, float]:
-    """Return the seconds of each stage that the site went through in a round that was opened at `opened_at`.
+    """Return the seconds that a site spent fetching, evaluating, training, filtering and submitting in a round.
 
-    Most are reported by the site: one that is no duration, or longer than the round, would spoil a sum for good and is
-    left out.
+    Most are reported by the site. A duration that is not positive, or longer than the time since `opened_at`, is left
+    out, because it would distort the cumulative metrics for good.
     """
     report, release = update.report, update.release
     reported = (

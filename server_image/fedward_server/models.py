@@ -62,7 +62,7 @@ class Models:
 
 
 REFUSED = 4
-"""Exit code after which another start would not help."""
+"""The exit code if the initial weights are not found, in which case a restart would not help."""
 
 
 def copy_weights(plan: Plan, source: Path, out: Path) -> None:

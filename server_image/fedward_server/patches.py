@@ -1,4 +1,4 @@
-"""The patches with which a site that holds an earlier model gets the latest."""
+"""Store patches: the differences between successive global models, which sites download instead of a whole model."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fedward_protocol.tensors import TensorFile, check_finite
 from fedward_protocol.wire import federation_pb2 as pb
 
 MOST_PATCHES = 64
-"""Rounds that a site can be behind without fetching the whole model. Each adds 75 bytes to an instruction."""
+"""The most rounds that a site can be behind and still catch up by patches. Each adds 75 bytes to an instruction."""
 
 _NAME = re.compile(r"(\d+)" + 3 * r"\.([0-9a-f]{64})")
 
@@ -82,7 +82,7 @@ class Patches:
         self._by_round = self._by_round | {round_number: _Patch(path, base, result, file)}
 
     def offer(self, instruction: pb.HubMessage) -> pb.HubMessage:
-        """Add to an instruction the patches that lead to its model, and return it."""
+        """Add to a train or evaluate instruction the patches from earlier models to its model, and return it."""
         kind = instruction.WhichOneof("body")
         if kind in ("train", "evaluate"):
             model = getattr(instruction, kind).model
@@ -102,7 +102,7 @@ class Patches:
             path.unlink(missing_ok=True)
 
     def _leading_to(self, model: pb.ModelRef) -> dict[int, _Patch]:
-        """Return the chain of patches that ends at `model`, by round, cut so that it is smaller than the model."""
+        """Return the latest patches that lead to `model`, by round, as many as together are smaller than the model."""
         chain = {}
         digest = model.digest
         room = model.nbytes

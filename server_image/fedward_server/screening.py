@@ -21,23 +21,29 @@ from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, Values, bl
 from fedward_server.events import Measure, UpdateArrived
 
 ABSURD = 100.0
-"""An update is refused if it is this many times as long as expected, and also longer than the model."""
+"""An update is left out if its norm is over this many times the expected one, and also exceeds the model's norm."""
 LONG = 10.0
-"""An update is unusual if it is this many times as long as expected."""
+"""An update counts as unusually long if its norm is over this many times the one that the other updates suggest."""
 LEAST_AGREEMENT = 0.2
-"""The mean cosine from which the other sites have a common direction that an update can oppose."""
+"""An update can count as opposed only if the mean cosine similarity among the other updates is above this."""
 OPPOSITION = 0.75
-"""An update is opposed if its mean cosine is below this share of the others' agreement, negated."""
+"""An update counts as opposed if its mean cosine with the others is below minus this factor times that among them."""
 LEAST_PROGRESS = 0.2
-"""A round whose mean update is shorter than this share of the mean length has converged: honest updates cancel."""
+"""No update counts as opposed if the norm of the mean update is below this share of the updates' mean norm.
+
+Training has then converged, and sound updates cancel each other too.
+"""
 ROUNDS_IN_A_ROW = 5
-"""A site is named for long or opposed updates after so many of them in a row."""
+"""A site is reported after its updates were unusually long, or opposed to the others, in this many rounds in a row."""
 _SAMPLED_VALUES = 1 << 19
 """The most values of all updates together from which directions are estimated."""
 
 
 def trained_tensors(model: Layout, plan: Plan) -> frozenset[str]:
-    """Return the shared tensors without statistics, whose scale follows that of each site's scans."""
+    """Return the names of the weights that sites train and share, by which their updates are compared.
+
+    Statistics such as those of batch normalisation are left out, because their scale depends on each site's scans.
+    """
     weights = frozenset(name for name in model.offsets if not name.endswith(STATISTICS))
     return weights - unshared_tensors(model, plan.model)
 
@@ -68,12 +74,12 @@ def norm_of(values: BlockSource, model: Layout, tensors: Collection[str]) -> flo
 def screen(
     updates: Sequence[UpdateArrived], conducts: Mapping[str, Conduct], plan: Plan, model_norm: Callable[[], float]
 ) -> dict[str, Measure]:
-    """Compare the lengths of a round's updates, and mark the absurd ones as refused.
+    """Return by site the L2 norm of its update and the expected norm, and mark vastly larger updates as refused.
 
     Args:
         updates: the round's updates, in any order. Masked ones, and those that an earlier release has received, have
-            no norm and get no measure.
-        conducts: each site's earlier rounds.
+            no norm, and are missing from the result.
+        conducts: each site's history of updates, from which the norm of its last accepted one is taken.
         plan: the job's plan.
         model_norm: returns the norm of the round's model. It is called only if an update is suspect.
     """
@@ -100,10 +106,10 @@ def screen(
 
 
 def _expected_norms(update: UpdateArrived, updates: Sequence[UpdateArrived]) -> list[float]:
-    """Return the length that each comparable site's update suggests for this one.
+    """Return the norm that `update` would be expected to have, once from each comparable site's update.
 
     More steps make an update longer, and so do fewer cases, whose noise averages out less. A site with a filter that
-    this one lacks is not comparable, because filters can shorten an update by any factor.
+    this update lacks is not comparable, because filters can shorten an update by any factor.
     """
     filters = _filters_of(update)
     return [
@@ -132,7 +138,7 @@ class Directions:
     Args:
         model: the layout of the updates.
         tensors: the tensors to compare.
-        sites: the sites of the rows that `take` receives.
+        sites: the sites, in the order in which `take` receives their blocks.
     """
 
     def __init__(self, model: Layout, tensors: Collection[str], sites: Sequence[str]) -> None:
@@ -146,7 +152,7 @@ class Directions:
         self._seen = 0
 
     def take(self, name: str, rows: Sequence[Values]) -> None:
-        """Sample the next block of a tensor, with a row for each site."""
+        """Store a sample of the next block of the tensor `name`. `rows` holds that block of each site's update."""
         if name not in self._tensors:
             return
         first = -self._seen % self._stride
@@ -157,7 +163,10 @@ class Directions:
         self._seen += rows[0].size
 
     def add_to(self, measures: Mapping[str, Measure], shares: Mapping[str, float]) -> dict[str, Measure]:
-        """Return the measures with the directions of all updates that are not zero."""
+        """Return `measures` with each update's mean cosine to the others, and whether it points against them.
+
+        `shares` are the sites' weights in the aggregate. Updates that are all zeros get no cosine.
+        """
         norms = np.sqrt(np.einsum("ij,ij->i", self._sample, self._sample, dtype=np.float64))
         moved = [each for each in zip(self._sites, self._sample, norms, strict=True) if each[2] > 0]
         count = len(moved)
@@ -200,7 +209,7 @@ _REMEDIES = {
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The rounds in which a site's updates were unusual in one way, and the measure of the last of them."""
+    """A finding about a site's updates: what was unusual, in how many rounds, and the last such norm and cosines."""
 
     code: Code
     rounds: int
@@ -235,7 +244,7 @@ class _Tally:
 
 @dataclass(frozen=True, slots=True)
 class Conduct:
-    """What a site's updates have shown so far.
+    """A site's history of unusual updates: how often they were refused, opposed to the others, or far too long.
 
     Attributes:
         last_norm: the length of its last update that was not refused; 0 before the first.
@@ -246,11 +255,14 @@ class Conduct:
 
     @property
     def verdicts(self) -> list[Verdict]:
-        """The verdicts with enough evidence, the gravest first. They last for the whole job."""
+        """The findings to report, the gravest first. Once reported, a finding stays for the whole job.
+
+        One refused update is enough. Long or opposed updates must occur in several rounds in a row.
+        """
         return [tally.verdict for tally in self.tallies if tally.is_named]
 
     def after(self, round_number: int, measure: Measure, plan: Plan) -> Conduct:
-        """Return the conduct after one more update."""
+        """Return this history extended by one more update of the site, whose norm and cosines are in `measure`."""
         last_norm = self.last_norm if measure.is_refused else measure.norm
         return Conduct(last_norm, tuple(self._count(round_number, measure, _codes_of(measure, plan))))
 

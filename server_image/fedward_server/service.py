@@ -17,7 +17,7 @@ __all__ = ["CHUNK_WAIT_S", "PROGRESS_S", "RESUME_BYTES_PER_S", "TRANSFERS", "Agg
 
 
 class Aggregator(Attendance, Transfers, Supervision):
-    """Serves one job: three groups of calls that share nothing but the job."""
+    """The gRPC service of one job. It combines the sites' control streams, the transfers, and the hub's calls."""
 
     def __init__(self, job: Job) -> None:
         Attendance.__init__(self, job)

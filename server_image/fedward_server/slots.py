@@ -14,10 +14,10 @@ _WAITING_SHARE = 0.9
 
 
 class Slots:
-    """Limits the number of concurrent transfers in one direction.
+    """Limits the number of concurrent transfers in one direction, and with it their memory.
 
-    A link that is faster than the aggregator fills gRPC's buffers, so few such transfers may run. One that waits for
-    its link holds a chunk or two. It moves to one of the `slow` places, and the next transfer starts.
+    A transfer over a fast link fills gRPC's buffers, so only `fast` of them may run. One that mostly waits for its link
+    holds only a chunk or two. Up to `slow` of those run in addition, each freeing a fast slot for the next transfer.
     """
 
     def __init__(self, fast: int, slow: int, clock: Callable[[], float] = time.monotonic) -> None:

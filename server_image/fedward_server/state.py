@@ -33,7 +33,7 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A site's part in an aggregated round: its update, and its share in the aggregate, 0 to 1."""
+    """A site's contribution to an aggregated round: its update, and its weight in the aggregate, from 0 to 1."""
 
     update: events.UpdateArrived
     share: float
@@ -52,7 +52,7 @@ class Site:
     metrics: Mapping[str, events.Mean] = field(default_factory=dict)
     """The metrics of the last model that the site evaluated. They are set once that round is complete."""
     part: Part | None = None
-    """The site's part in the last aggregated round that included it."""
+    """The site's update and weight in the last aggregated round that included it."""
     receipt: tuple[int, int, bytes] | None = None
     """(attempt, round, digest) of the site's last update, so that a lost receipt can be given again."""
     evaluated_round: int = 0
@@ -73,7 +73,7 @@ class Site:
 
 @dataclass(frozen=True, slots=True)
 class Masking:
-    """Secure aggregation of a round."""
+    """The state of one round's secure aggregation: its current step, and the sites' messages so far."""
 
     opened_at: float
     """When the open step began."""
@@ -121,7 +121,7 @@ class JobState:
     scores: Mapping[str, float] = field(default_factory=dict)
     """Means over all sites' cases, of the last model that they evaluated."""
     metric_names: frozenset[str] = frozenset()
-    """Metrics that are exported: the plan's, and the first ones that sites reported."""
+    """The names of the exported metrics: the plan's metric, and those that sites reported first, up to a limit."""
     evaluations: Mapping[str, events.SiteEvaluated] = field(default_factory=dict)
     """The evaluations of the last model."""
     sites: Mapping[str, Site] = field(default_factory=dict)
@@ -131,18 +131,18 @@ class JobState:
     tested: frozenset[str] | None = None
     """The sites that have tested the best model; None until it is selected."""
     best_parts: Mapping[str, int] | None = None
-    """Each site's last aggregated round up to the best model; None while no score has selected one."""
+    """By site, its last aggregated round up to that of the best model; None until a score selects a best model."""
     evaluated_round: int | None = None
     """The round of the model on which `scores` were measured."""
     label_evidence: Mapping[str, Evidence] = field(default_factory=dict)
     """Each site's latest check of its labels."""
     label_verdicts: Mapping[str, Verdict] = field(default_factory=dict)
     conducts: Mapping[str, Conduct] = field(default_factory=dict)
-    """What each site's updates have shown so far; empty with secure aggregation."""
+    """Each site's history of refused, opposed or overly long updates; empty with secure aggregation."""
 
     @property
     def thresholds(self) -> dict[str, float]:
-        """The thresholds that are delivered with the best model: those of the plan, and else the chosen ones."""
+        """Each class's decision threshold for the best model: the plan's, or else the one chosen in validation."""
         return {**self.best_thresholds, **given_thresholds(self.plan.data)}
 
     @property
@@ -179,7 +179,7 @@ class JobState:
         return is_open and site not in self.evaluations and not self.plan.is_external(site)
 
     def awaits(self, site: str) -> bool:
-        """Return whether a site has work that it can do while no other site is connected."""
+        """Return whether the job waits for work from this site that it can do even if no other site is connected."""
         if self.latest is None or self.sites[site].is_dismissed:
             return False
         if self.phase is Phase.EVALUATING:
@@ -225,7 +225,7 @@ class JobState:
 
     @property
     def kept_rounds(self) -> frozenset[tuple[int, int]]:
-        """The (attempt, round) pairs whose updates must stay; a closed round may be of an older attempt."""
+        """The (attempt, round) pairs whose update files are needed: the open round, or the one being aggregated."""
         arrived = {(update.attempt, update.round) for update in self.arrivals.values()}
         return frozenset(arrived | ({(self.attempt, self.round)} if self.phase is Phase.TRAINING else set()))
 
@@ -395,13 +395,16 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
 
 
 def _select_anew(state: JobState, model: events.Model | None) -> JobState:
-    """Forget the best model so far: scores with and without a site's patients cannot be compared."""
+    """Restart the selection of the best model at `model`, because a site has begun or ceased to withhold its scores.
+
+    Scores with and without that site's patients cannot be compared.
+    """
     unselected = replace(state, best=model, best_score=None, best_parts=None, best_thresholds={})
     return replace(unselected, scores={}, evaluated_round=None, evaluations_without_gain=0)
 
 
 def _judge_labels(state: JobState, summaries: Mapping[str, pb.Summaries]) -> JobState:
-    """Compare the sites' labels again if a site has sent a new check of them."""
+    """Store the results of label checks in the sites' `summaries`, and judge all sites' labels again if any are new."""
     sent = {name: Evidence.read(each.label_check) for name, each in summaries.items() if each.HasField("label_check")}
     evidence = {**state.label_evidence, **sent}
     if evidence == state.label_evidence:

@@ -27,7 +27,7 @@ PROGRESS_S = 0.5
 """How often observers see a site's progress within a stage."""
 _FEW_SITES = 8
 _PAUSE_FOR_EACH_SITE_S = 0.004
-"""The pause between statuses, per site. With many sites, a status for each event would take most of a round."""
+"""The seconds to pause between two status messages, per site. Without it, a large job would spend its time on them."""
 
 
 class Supervision:

@@ -46,7 +46,7 @@ TRANSFERS = 8
 SLOW_TRANSFERS = 24
 """Further transfers in each direction, over links too slow to fill a buffer."""
 CHUNK_WAIT_S = 60.0
-"""An upload that sends no chunk for so long makes room for another."""
+"""The seconds after which an upload that sends no chunk is ended, so that another can take its slot."""
 RESUME_BYTES_PER_S = 10_000_000
 """The lowest rate assumed for a restarted gateway to reread the part of an upload that it has already sent."""
 
@@ -89,7 +89,7 @@ class Transfers:
         self._note_delivery(recipient, is_delivered=True)
 
     def _note_delivery(self, site: str | None, *, is_delivered: bool) -> None:
-        """Record the progress of a transfer for which the completed job's aggregator stays up."""
+        """Record a site's progress in downloading the completed job's model, so that the aggregator stays up for it."""
         if not site:
             return
         connection = self._job.connections.of(site)

@@ -65,9 +65,10 @@ class UnmaskedMean:
 
 
 def _masks_of_sum(plan: Plan, masking: Masking, arrived: set[str], context: bytes, shared: bytes) -> list[secagg.Mask]:
-    """Return the masks that cancel those left in the sum of the updates.
+    """Return the masks whose addition unmasks the sum of the updates from the sites in `arrived`.
 
-    They are derived from the revealed shares: the seed of each site with an update, and the mask key of the others.
+    They are derived from the revealed secret shares: of the self-mask's seed for a site with an update, and of the
+    pairwise key for a site that dropped out.
     """
     keys = {
         site: pb.MaskingKeys.FromString(post).mask_key for site, post in masking.received(Step.ADVERTISE_KEYS).items()

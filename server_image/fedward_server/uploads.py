@@ -51,7 +51,7 @@ class Uploads:
     def open(self, attempt: int, round_number: int, site: str, digest: bytes, nbytes: int, reserve: int = 0) -> Upload:
         """Begin or resume an upload; another stream that still sends the same update is cut off.
 
-        Another update of the same site and round is deleted, unless it is complete: it may be acknowledged already.
+        A different, incomplete update of this site and round is deleted. A complete one stays, and this one is refused.
 
         Args:
             attempt: the job's attempt.
@@ -109,7 +109,7 @@ class Uploads:
 
 
 class Upload:
-    """One stream's access to an update: a growing file, and its digest so far."""
+    """An update file that one stream is writing, with the SHA-256 of the bytes received so far."""
 
     def __init__(self, path: Path, digest: bytes, nbytes: int, disk: Disk) -> None:
         self.path, self.digest, self.nbytes = path, digest, nbytes
