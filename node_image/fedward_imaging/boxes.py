@@ -44,12 +44,12 @@ def intersection(one: Box, other: Box) -> Box | None:
 
 
 def relative(box: Box, outer: Box) -> Box:
-    """Return a box as an index of the array that holds only `outer`."""
+    """Shift `box` so that it indexes an array that was cropped to the box `outer`."""
     return tuple(slice(a.start - b.start, a.stop - b.start) for a, b in zip(box, outer, strict=True))
 
 
 def blocks_of(shape: Sequence[int]) -> Iterator[Box]:
-    """Divide an array into boxes of at most `BLOCK_VOXELS`."""
+    """Divide an array into boxes that are small enough to fit into a processor's cache."""
     return halved_until(whole(shape), lambda box: math.prod(shape_of(box)) <= BLOCK_VOXELS)
 
 

@@ -42,9 +42,9 @@ def memory_budget() -> int:
 
 
 def share_among(processes: int) -> dict[str, str]:
-    """Return the variables that keep several processes on this machine from each counting on all of its memory.
+    """Return environment variables that limit each of several local processes to an equal share of the memory.
 
-    Linux needs none, because `available_memory` shows there what the others have taken.
+    On Linux the result is empty, because each process can see there how much the others have taken.
     """
     if platform.system() == "Linux":
         return {}
@@ -52,7 +52,7 @@ def share_among(processes: int) -> dict[str, str]:
 
 
 class Budget:
-    """Lets threads work at the same time as far as their memory fits. Work that exceeds it all runs alone."""
+    """Limits the total memory that threads reserve at one time. A reservation above the whole budget runs alone."""
 
     def __init__(self, nbytes: int) -> None:
         self._nbytes = nbytes
@@ -62,7 +62,7 @@ class Budget:
 
     @contextlib.contextmanager
     def taking(self, nbytes: int) -> Iterator[None]:
-        """Wait until so many bytes are free, and hold them."""
+        """Wait until `nbytes` of the budget are free, and reserve them for the duration of the context."""
         with self._turn, self._returned:  # in turn, so that small scans cannot hold back a large one
             self._returned.wait_for(lambda: not self._taken or self._taken + nbytes <= self._nbytes)
             self._taken += nbytes
@@ -79,7 +79,7 @@ def _physical_memory() -> int:
 
 
 def _limits() -> list[tuple[int, int]]:
-    """Return each limit, and the bytes that count against it and cannot be reclaimed."""
+    """Return each memory limit of this process, paired with the unreclaimable bytes that count against it."""
     found = []
     for limit, used in _CONTROL_GROUPS:
         path = Path("/sys/fs/cgroup", limit)

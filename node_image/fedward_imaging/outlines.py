@@ -64,7 +64,10 @@ def views_of(channels: Sequence[str]) -> dict[str, list[int]]:
 
 
 def clearest_view(planes: NDArray[Any], channels: Sequence[str], region: NDArray[np.bool_]) -> str:
-    """Return the name of the view of a slice (channels, X, Y) in which a region differs most from the other tissue."""
+    """Return the name of the channel, or of the colour picture, in which a region stands out most from other tissue.
+
+    `planes` is one slice as (channels, X, Y).
+    """
     views = views_of(channels)
 
     def contrast(name: str) -> float:

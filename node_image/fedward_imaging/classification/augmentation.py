@@ -12,7 +12,7 @@ from fedward_protocol.classifier import architecture_of, has_volumes
 from fedward_protocol.plan import Plan
 
 _NOISE_UNIT = 0.226
-"""The standard deviation of a typical picture, relative to which the plan gives noise and brightness."""
+"""The standard deviation of a typical picture. The plan's settings for noise and brightness are multiples of it."""
 
 
 def augment(pictures: torch.Tensor, plan: Plan, random: np.random.Generator) -> torch.Tensor:

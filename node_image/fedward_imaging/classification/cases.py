@@ -85,7 +85,10 @@ def classes_in(examples: Sequence[Example[Any]]) -> Classes:
 def _load(
     folders: Sequence[Path], plan: Plan, check: Callable[[Folder], list[Checked[T]]], *, is_external: bool
 ) -> Split[Example[T]]:
-    """Divide each folder by itself. Only a baseline has several, whose names then need a prefix."""
+    """Load and split the cases of each data set folder separately, and join the results.
+
+    Only a baseline, which trains on the pooled data of all sites, has several folders. Its case names get a prefix.
+    """
     selection = Selection.for_job(plan, is_external=is_external)
     splits = [examples_of_job(open_dataset(root, selection).check(check)) for root in folders]
     if len(splits) == 1:

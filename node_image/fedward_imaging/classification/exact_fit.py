@@ -19,11 +19,14 @@ from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
 
 _ANCHOR = "solver.anchor"
-"""The last point that was accepted."""
+"""The tensor with the head's coefficients after the last L-BFGS step that was accepted."""
 _ANCHOR_GRADIENT = "solver.anchor_gradient"
 _STEPS = "solver.steps"
 _CHANGES = "solver.changes"
-"""For each of the last steps, the change of the gradient without the penalty. So it holds for every penalty."""
+"""The tensor with the change of the gradient in each of the last L-BFGS steps.
+
+It leaves out the weight penalty, so that it stays valid when the penalty changes.
+"""
 
 _MEMORY = 32
 _LONGEST_STEP = 0.5
@@ -31,7 +34,7 @@ _LONGEST_STEP = 0.5
 _SHORTEST_STEP = 1e-6
 """Shorter steps change the gradient by little more than its rounding errors."""
 _OVERSHOOT = 0.9
-"""A step is taken back if the slope at its end exceeds this share of the descent at its start."""
+"""A step has overshot, and is undone, if the loss rises at its end by more than this share of its initial descent."""
 
 
 def first_tensors(features: int, logits: int) -> Tensors:
@@ -43,7 +46,10 @@ def first_tensors(features: int, logits: int) -> Tensors:
 
 
 def penalty_in(round_number: int, rounds: int, penalties: Sequence[float]) -> float:
-    """Return the penalty of a round, from 1. Each has equally many rounds, and the last also those left over."""
+    """Return the weight penalty of a round; rounds count from 1.
+
+    The rounds are divided equally among `penalties`, in order. The last penalty also gets the remaining rounds.
+    """
     stage = (round_number - 1) // max(1, rounds // len(penalties))
     return penalties[min(stage, len(penalties) - 1)]
 
@@ -65,7 +71,11 @@ class ExactFit:
         self._counts = counts
 
     def take_round(self, tensors: Tensors, round_number: int, penalty: float) -> float:
-        """Turn the received tensors into those to submit, and return the mean loss of the site's cases."""
+        """Do the site's work of one round, and return the mean loss of its cases.
+
+        `tensors` is the global model and is changed in place. Round 1 stores the site's feature statistics in it. Later
+        rounds store the site's gradient, from round 3 on after an L-BFGS step with the pooled gradient.
+        """
         if round_number == 1:
             self._start(tensors)
         elif round_number > 2:
@@ -84,7 +94,10 @@ class ExactFit:
         return loss / max(1, int((self._classes != UNKNOWN).any(axis=1).sum()))
 
     def _start(self, tensors: Tensors) -> None:
-        """Submit the features' statistics, and clear what `model.initial` has left of another job's solver."""
+        """Write the mean and the mean square of the site's features into `tensors`, and clear the L-BFGS history.
+
+        A model that starts from `model.initial` may still hold the history of another job.
+        """
         for name in (_STEPS, _CHANGES):
             tensors[name][...] = 0
         for name, power in ((MEAN, 1), (SQUARES, 2)):
@@ -97,7 +110,10 @@ class ExactFit:
 
 
 def _advance(tensors: Tensors, penalty: float, slot: int, *, is_first: bool) -> None:
-    """Learn from the pooled gradient at the head's coefficients, and move them to the next point to try."""
+    """Take one L-BFGS step: update the history with the pooled gradient, and move the head's coefficients in place.
+
+    `slot` is the position in the history's ring buffer that this step overwrites.
+    """
     point = head.coefficients_of(tensors).astype(np.float64)
     gradient = tensors[GRADIENT].astype(np.float64)
     anchor = tensors[_ANCHOR].astype(np.float64)
@@ -126,12 +142,18 @@ def _advance(tensors: Tensors, penalty: float, slot: int, *, is_first: bool) -> 
 
 
 def _largest_curvature(point: Floats) -> float:
-    """Return a bound of the loss's curvature: the mean squared length of standardised inputs is their size."""
+    """Return an upper bound of the loss's curvature: half of the mean squared length of the inputs.
+
+    The inputs are standardised, so that squared length is the number of columns of `point`.
+    """
     return float(point.shape[1] / 2)
 
 
 def _is_possible(step: Floats, change: Floats) -> bool:
-    """Return whether a step and its change of gradient fit a convex loss. A missing site or noise can break this."""
+    """Return whether a step and the resulting change of the gradient are consistent with a convex loss.
+
+    They may not be if a site has missed a round, or if noise was added.
+    """
     curvature = float(np.vdot(step, change))
     is_measurable = np.linalg.norm(step) > _SHORTEST_STEP and curvature > 0
     return bool(is_measurable and np.vdot(change, change) <= _largest_curvature(step) * curvature)

@@ -1,4 +1,7 @@
-"""Fine-tune a classifier for one round. Classes are drawn as often as they occur, so probabilities stay calibrated."""
+"""Fine-tune a classifier for one round.
+
+Rare classes are not oversampled, so that the predicted probabilities stay calibrated.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +41,9 @@ def fine_tune(
 ) -> tuple[int, float]:
     """Train for a round, or until the task is stopped. On a CPU a rerun gives the same weights.
 
-    Pass the same `precision` in each round to keep its loss scale. An epoch has `counted_cases`, if they are
-    given, so that the number of steps shows no more than the site's number of cases.
+    Pass the same `precision` in each round to keep its loss scale. `counted_cases` is the number of training cases that
+    the site reports. If it is given, it sets the length of an epoch, so that the number of steps does not reveal how
+    many cases have a class.
 
     Returns:
         The number of steps that were not skipped, and their mean loss.
@@ -92,7 +96,10 @@ def try_step(network: Network, plan: Plan) -> None:
 
 
 def cross_entropy(logits: torch.Tensor, classes: torch.Tensor, counts: Sequence[int]) -> torch.Tensor:
-    """Return the mean over cases of `logistic.log_losses`."""
+    """Return the mean over cases of the cross-entropy, summed over the targets whose class is known.
+
+    `counts` has each target's number of logits.
+    """
     total = logits.new_zeros(())
     for own, wanted in zip(torch.split(logits, list(counts), dim=1), classes.T, strict=True):
         whole = functional.pad(own, (1, 0)) if own.shape[1] == 1 else own

@@ -1,4 +1,4 @@
-"""Find unfamiliar scans with a linear head, which has the mean and the variance of the training features anyway."""
+"""Detect scans that are unlike the training scans, from the feature means and variances that a linear head stores."""
 
 from __future__ import annotations
 
@@ -21,18 +21,25 @@ _UNCALIBRATED = "not calibrated: the limit for scans of another kind, which is t
 
 
 def distances(features: Floats, tensors: head.Tensors) -> Floats:
-    """Return the mean square of each case's standardised features; of a rounded head, those that it describes."""
+    """Return each case's distance from the training scans: the mean square of its standardised features.
+
+    If the head's statistics are rounded, only the features whose statistics it keeps are used.
+    """
     inputs = head.inputs_of(features, tensors)[:, :-1]
     return np.asarray(np.square(inputs[:, KEPT] if is_rounded(tensors) else inputs).mean(axis=1))
 
 
 def calibrate_head(tensors: head.Tensors, validation: Sequence[Floats]) -> None:
-    """Replace the received profile by that of a site's validation features. Without any, the site abstains."""
+    """Store in `tensors` how far the site's validation cases lie from the training scans.
+
+    The average over the sites gives the limit for unfamiliar scans. A site without validation features stores zeros,
+    which do not count in that average.
+    """
     tensors[VALIDATION_PROFILE][0] = distance_row(distances(np.stack(validation), tensors)) if validation else 0
 
 
 def check_of_head(tensors: head.Tensors, plan: Plan) -> ScanCheck:
-    """Return the check for unfamiliar scans of a linear head. The check takes the features of one scan."""
+    """Return the check that flags a scan whose features lie far from those on which this linear head was trained."""
     if head.SQUARES not in tensors:
         return ScanCheck.impossible(why_uncalibrated(plan))
     if not describes_scans(tensors):

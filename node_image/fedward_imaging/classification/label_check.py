@@ -24,7 +24,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 _STANDARD_ERRORS = 3.0
 _ERROR_STEP = 0.05
-"""The standard error follows from the sizes of the classes, so it is rounded up to a multiple of this."""
+"""The reported standard error is rounded up to a multiple of this, because the exact one would reveal class sizes."""
 _SWAPPED = -0.3
 """The agreement, 2 × AUC - 1, below which two classes count as swapped."""
 
@@ -80,7 +80,10 @@ def _doubt(case: Listed[Any], prediction: _Prediction, targets: Sequence[range],
 def _evidence(
     patients: Sequence[Sequence[_Prediction]], targets: Sequence[range], names: Sequence[str], min_cases: int
 ) -> Evidence:
-    """Judge a site by how the model orders its patients, which does not depend on how common a class is there."""
+    """Summarise how well a site's classes agree with the model, and detect two classes that seem to be swapped.
+
+    The agreement is based on the AUC, which does not depend on how common a class is at the site.
+    """
     pairs = dict(_agreements(patients, targets))
     # If no pair is large enough, the small ones still serve the hospital's own page.
     shared = {pair: each for pair, each in pairs.items() if not is_small_group(each.patients, min_cases)} or pairs
@@ -102,7 +105,10 @@ def _evidence(
 def _agreements(
     patients: Sequence[Sequence[_Prediction]], targets: Sequence[range]
 ) -> Iterator[tuple[tuple[int, int], Estimate]]:
-    """Yield 2 × AUC - 1 for each two classes of a target. It counts as a figure of the smaller class's patients."""
+    """Yield each pair of classes of a target with its agreement, 2 × AUC - 1, between the labels and the model.
+
+    Each estimate carries the smaller class's number of patients, which decides whether it may leave the site.
+    """
     members: dict[int, list[Floats]] = {}
     for cases in patients:
         for label in frozenset[int]().union(*(each.given for each in cases)):

@@ -30,7 +30,10 @@ class SliceAttention(torch.nn.Module):
 
 
 class Layers(torch.nn.Module):
-    """A classifier of pictures, or of volumes if `patch` has three numbers. One picture has so many `features`."""
+    """A classifier of 2D pictures, or of volumes if `patch` has three numbers.
+
+    `depth` is the number of transformer blocks, and `features` the length of one picture's feature vector.
+    """
 
     def __init__(self, patch: Sequence[int], depth: int, features: int, logits: int) -> None:
         super().__init__()

@@ -16,7 +16,10 @@ from fedward_protocol.plan.scaling import normalization_of
 
 
 def pictures_of_scan(scan: Scan | Images, plan: Plan) -> torch.Tensor:
-    """Return `pictures_of` a scan. A single slice of CT or MR gives the same as a viewer's PNG of it."""
+    """Convert a scan into the backbone's input (slices, channels, height, width), as `pictures_of` does.
+
+    A single CT or MR slice is first turned, so that it gives the same result as a PNG exported from a viewer.
+    """
     return pictures_of(as_viewed(scan.image, is_turned=scan.is_turned), plan)
 
 

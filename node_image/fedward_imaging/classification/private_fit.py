@@ -50,7 +50,10 @@ class PrivateFit:
         return len(self._cases_of)
 
     def take_round(self, tensors: Tensors, round_number: int, plan: Plan) -> None:
-        """Turn the received tensors into those to submit."""
+        """Do the site's work of one round, changing the global model `tensors` in place.
+
+        The first rounds update the noisy mean of the features. Each later round takes one noisy gradient step.
+        """
         settings = plan.training.differential_privacy
         assert settings is not None
         length = math.sqrt(self._features.shape[1])

@@ -21,10 +21,13 @@ _log = logging.getLogger(__name__)
 
 
 def score_cases(logits: Sequence[Floats], examples: Sequence[Example[Any]], plan: Plan) -> fedward.Scores:
-    """Return AUC, accuracy and log loss, given each case's logits. A case counts for the targets that it has.
+    """Return AUC, accuracy and log loss, given each case's logits.
+
+    A case is scored only on the targets for which its class is known. If the job adds noise to its scores, a logit that
+    is not finite counts as zero, because an error could reveal one patient.
 
     Raises:
-        RefusedError: TRAINING_FAILED if a logit is not finite, unless the scores leave with noise.
+        RefusedError: TRAINING_FAILED if a logit is not finite in a job without such noise.
     """
     if not examples:
         return fedward.Scores(CaseScores([], [], {"accuracy": [], "log_loss": []}, [], [], []))

@@ -37,7 +37,7 @@ def cut_into_pictures(
 
 
 def as_viewed(image: NDArray[np.float32], *, is_turned: bool) -> NDArray[np.float32]:
-    """Turn a single slice of CT or MR on RAS axes, so that it equals a viewer's PNG of it."""
+    """Turn a single CT or MR slice on RAS axes into the orientation of a PNG exported from a viewer."""
     return image[:, ::-1, ::-1] if is_turned and image.shape[3] == 1 else image
 
 

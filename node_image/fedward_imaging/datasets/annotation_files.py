@@ -19,7 +19,7 @@ _PEEKED_BYTES = 1 << 16
 
 
 class Tool(StrEnum):
-    """A format of annotations."""
+    """An annotation tool, or its export format, that Fedward can import."""
 
     COCO = "COCO"
     LABELME = "LabelMe"
@@ -50,7 +50,10 @@ _MOST_PEEKED = 200
 
 
 def tool_of(name: str, open_file: Callable[[], BinaryIO]) -> Tool | None:
-    """Return a file's format by the keys near its start and its end, so that a large or damaged one is known too."""
+    """Return the annotation tool whose format a file has; None if there is none.
+
+    Only the keys near the file's start and end are searched, so a large or damaged file is recognised too.
+    """
     if not name.lower().endswith(_ENDINGS):
         return None
     if name.lower().endswith(".geojson"):
@@ -60,7 +63,7 @@ def tool_of(name: str, open_file: Callable[[], BinaryIO]) -> Tool | None:
 
 
 def unread_format(name: str, open_file: Callable[[], BinaryIO]) -> str | None:
-    """Return the format of annotations that no import reads; None for any other file."""
+    """Return the name of a file's annotation format if Fedward cannot import that format; None for any other file."""
     if name.lower().endswith(".txt"):
         line = _YOLO_LINE.match(_peek(open_file))
         return "YOLO" if line and "." in line[0] else None
@@ -69,7 +72,7 @@ def unread_format(name: str, open_file: Callable[[], BinaryIO]) -> str | None:
 
 
 def refusal_of_format(name: str) -> RefusedError:
-    """Return the error for annotations in an `unread_format`."""
+    """Return the error for annotations in the named format, which Fedward cannot import."""
     cause = f"the folder has {name} annotations, which are not read"
     remedy = "export them as COCO or GeoJSON for `fedward data import`, or as masks"
     return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)

@@ -52,7 +52,7 @@ class Legend(NamedTuple):
     Attributes:
         colours: pairs of a colour, as 0xRRGGBB, and its value.
         numbers: pairs of a stored number and its value.
-        joins_objects: everything but 0 has the value 1.
+        joins_objects: the map numbers the objects of one label, so every value but 0 is read as 1.
         source: the annotation tool's file that names the colours or numbers.
     """
 
@@ -63,7 +63,7 @@ class Legend(NamedTuple):
 
 
 class Strays(NamedTuple):
-    """The pixels of a case's masks that had the value of no label, and are read like those around them.
+    """The pixels of a case's masks whose value belongs to no label. They are given the value of their neighbours.
 
     Attributes:
         shades: the commonest values or colours of these pixels, as dataset.json would give them.
@@ -259,7 +259,10 @@ class Folder:
         return replace(self, sources={**self.sources, topic: source})
 
     def is_unclassified(self, case: Case) -> bool:
-        """Return whether a case is left out because none of its classes is known, which is no fault."""
+        """Return whether this is a classification data set in which the case has no known class.
+
+        Such a case is left out without an error.
+        """
         return bool(self.targets) and not case.classes
 
 

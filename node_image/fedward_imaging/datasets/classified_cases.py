@@ -85,7 +85,7 @@ def load_checked_examples(
     is_external: bool,
     is_private: bool = False,
 ) -> Split[Example[T]]:
-    """Load as `load_examples` does, but read with `check_wanted`. Programs of earlier releases call this."""
+    """Load the cases as `load_examples` does, but read and check them with the function `check_wanted`."""
     selection = Selection(
         data,
         seed,

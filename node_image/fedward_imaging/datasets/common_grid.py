@@ -14,7 +14,7 @@ from fedward_protocol.reasons import RefusedError
 
 
 def with_common_grid(folder: Folder) -> Folder:
-    """Set each case's `grid_channel` from "resampleTo" in dataset.json.
+    """Record in each case the channel onto whose grid its other files are resampled ("resampleTo" in dataset.json).
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if "resampleTo" names no channel of the data set.
@@ -29,7 +29,10 @@ def with_common_grid(folder: Folder) -> Folder:
 
 
 def scans_with_common_grid(scans: Sequence[Case]) -> list[Case]:
-    """Set the `grid_channel` of scans to predict, from "resampleTo" in the nearest dataset.json above each."""
+    """Record in each scan to predict the channel onto whose grid its other files are resampled.
+
+    That channel is "resampleTo" in the nearest dataset.json above the scan.
+    """
 
     @cache
     def channel_in(folder: Path) -> str:

@@ -70,7 +70,9 @@ def load(
     *,
     is_external: bool = False,
 ) -> Split[T]:
-    """Find, check and divide the cases of a data set. In a job, its cohort decides once it is fixed.
+    """Find, check and split the cases of a data set.
+
+    Within a job, the cases and splits that were fixed when the job first read the data (its cohort) are kept.
 
     Args:
         root: the data set's folder.

@@ -136,7 +136,10 @@ def invalid(detail: str, remedy: str = "") -> RefusedError:
 
 
 def misnamed_files(root: Path, wanted: str) -> list[str]:
-    """Return the names that stand in for a missing file, as Split.JSON or split.json.txt do for split.json."""
+    """Return the names of the files in `root` that misspell the missing file `wanted`.
+
+    Examples are Split.JSON and split.json.txt for split.json.
+    """
     try:
         names = sorted(path.name for path in root.iterdir())
     except OSError:

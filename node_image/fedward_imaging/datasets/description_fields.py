@@ -43,7 +43,7 @@ def read_number(value: Any) -> int:
 
 
 def switch(on: str, off: str) -> PlainValidator:
-    """Return the validator of a field that is one of two words."""
+    """Return the validator of a field that must be the word `on`, read as True, or the word `off`, read as False."""
 
     def validate(value: Any) -> bool:
         if value not in (on, off):

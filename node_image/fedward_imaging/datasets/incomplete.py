@@ -1,4 +1,7 @@
-"""Decide which cases may be read although they lack a channel. A missing file must not hide a misnamed one."""
+"""Decide which cases may be read although they lack a channel.
+
+A case may not if an unused image could be that channel under a wrong name.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,9 @@ def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
 
 
 def check_offered(folder: Folder, channels: Sequence[str]) -> None:
-    """Refuse channels that a data set lacks, unless the job allows that and they cannot just be misnamed.
+    """Raise if the job needs channels that no case of the data set has.
+
+    They may be absent if the job accepts missing channels, and the data set cannot have them under other names.
 
     Raises:
         RefusedError: MODALITY_MISSING, with the channels that were found.

@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Listed(Generic[T]):
-    """A case that a job uses, with its split. `kept` is the reader's result for its scan."""
+    """A case that a job uses, with its split. `kept` is what the caller's function has prepared from its scan."""
 
     folder: Folder
     case: Case
@@ -63,9 +63,10 @@ class Split(Generic[T]):
 
 
 def reported_counts(splits: Sequence[Split[Any]], min_cases: int) -> tuple[int, int]:
-    """Return the numbers of skipped and of set-aside cases; 0 for one that describes too few patients.
+    """Return the numbers of unusable cases and of set-aside cases that the site reports to the hub.
 
-    The gateway cannot apply this rule, because it gets no number of patients for the cases that a job leaves out.
+    A number is reported as 0 if fewer than `min_cases` patients are behind it. The gateway cannot apply this rule,
+    because it does not know how many patients these cases belong to.
     """
 
     def reported(counts: Sequence[tuple[int, int]]) -> int:
@@ -77,10 +78,10 @@ def reported_counts(splits: Sequence[Split[Any]], min_cases: int) -> tuple[int, 
 
 
 def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
-    """Return the reader's results for the cases of each split, and report the cohort to the trainer agent.
+    """Return the prepared cases of each split, and report the job's cohort to the trainer agent.
 
-    A job's cohort decides once it is fixed. A new one takes the split of `checked`. A case of which the reader kept
-    None is left out.
+    The cohort is the list of cases and splits that is fixed when a job first reads the data. That first read takes the
+    split of `checked`; later reads keep the cohort's. A case whose prepared value is None is left out.
 
     Raises:
         RefusedError: no case is left to train on, or `data.unreadableCases` is stop and a case cannot be used.

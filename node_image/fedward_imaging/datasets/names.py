@@ -41,7 +41,10 @@ def wanted_channels(data: Data) -> tuple[str, ...]:
 
 
 def missing_channels(absent: Iterable[str], own: Sequence[str], offered: Iterable[str]) -> RefusedError:
-    """Return the error for a job whose channels a data set lacks. Pictures are offered both in colour and as grey."""
+    """Return the error for a job that needs the `absent` channels, which a data set lacks.
+
+    The remedy lists the data set's `own` channels, and then the other `offered` ones, such as a picture's colours.
+    """
     others = ", ".join(name for name in offered if name not in own)
     detail = f"data.modalities names {', '.join(absent)}"
     remedy = f"the data set has {', '.join(own)}"

@@ -44,7 +44,7 @@ _NOT_READ = RefusedError(Reason.CASE_UNREADABLE, "the case is not in the job's c
 
 
 class Exclusion(StrEnum):
-    """Why a case is never read. If several reasons hold, the first one is given."""
+    """Why a case is never read, such as an opt-out. If several reasons hold, the one listed first here is given."""
 
     OPTED_OUT = "its patient has opted out, or may be meant by an unclear opt-out"
     SET_ASIDE = "it is set aside"
@@ -69,7 +69,7 @@ class DeclaredCase:
 
 @dataclass(frozen=True, slots=True)
 class PlacedCase(Generic[T]):
-    """A case after the check.
+    """A case that has been read and checked, with its final patient and split.
 
     Attributes:
         patient: Cases with equal images have one patient, whatever the data set declares.
@@ -118,7 +118,10 @@ def find_labels(root: Path, layout: str) -> Folder:
 
 
 def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:
-    """Return a reader that applies `keep` to each scan. If 2D images and volumes mix, only the majority is used."""
+    """Return a function that reads and checks a data set's cases, and stores the result of `keep` for each scan.
+
+    If the data set mixes 2D images and volumes, the rarer kind is marked as unusable.
+    """
     return lambda folder: with_common_dimensions(check(folder, channels, keep, threads))
 
 
@@ -169,7 +172,10 @@ class Dataset:
         return cases
 
     def opt_outs_with_test_scans(self) -> Matches:
-        """Return `opt_outs`, extended by the matches among the listed test scans, which only programs read."""
+        """Return the patients whom each opt-out line names, searching the test scans that dataset.json lists too.
+
+        The built-in tasks never read those scans, but a researcher's program may.
+        """
         scans = self._test_scans()
         if not (scans and self.opt_outs.verdicts):
             return self.opt_outs
@@ -181,7 +187,7 @@ class Dataset:
         return Matches(tuple(verdicts))
 
     def opt_out_notices(self) -> list[Notice]:
-        """Warn about the opt-outs that do not name exactly one patient."""
+        """Warn about the lines of the opt-out list that name no patient, or several."""
         return opt_out_notices(self.folder, self.selection.data, self.opt_outs)
 
     def check(self, read: Reader[T]) -> CheckedDataset[T]:
@@ -231,7 +237,7 @@ class Dataset:
         return [is_enrolled and each is None for each, is_enrolled in zip(exclusions, self._is_enrolled, strict=True)]
 
     def _why_empty(self, exclusions: set[Exclusion | None]) -> tuple[str, str]:
-        """Return the cause and the remedy for a data set whose cases are all excluded."""
+        """Return the error's cause and remedy for a data set whose cases are all excluded, for example by opt-outs."""
         if Exclusion.SET_ASIDE in exclusions:
             return "all cases are set aside", 'shorten "setAside" in dataset.json'
         if Exclusion.NO_CLASS in exclusions:
@@ -268,7 +274,7 @@ class CheckedDataset(Generic[T]):
 
     @property
     def used(self) -> list[PlacedCase[T]]:
-        """The cases that are in a split."""
+        """The cases that are assigned to training, validation or test."""
         return [each for each in self.cases if each.split]
 
     def notices(self) -> list[Notice]:

@@ -50,7 +50,7 @@ class OfferedDescription:
 
 
 class UndescribedError(ExplainedError):
-    """A folder needs a description, because it has several readings or none.
+    """A folder can be read in several ways or in none, so dataset.json must give the paths of its files.
 
     Attributes:
         has_masks: the folder evidently contains masks.
@@ -82,7 +82,10 @@ class UndescribedError(ExplainedError):
 
 
 def at_site(refused: RefusedError) -> RefusedError:
-    """Return a refusal with the cause and the remedy for the site's own terminal. It must not be raised."""
+    """Return a copy of an error with its full text, which may name files and patients.
+
+    Only show the result at the site. Never raise it, because the text of a raised error can reach the hub.
+    """
     if isinstance(refused, ExplainedError):
         return RefusedError(refused.reason, refused.site_cause, refused.site_remedy)
     return refused
@@ -94,7 +97,7 @@ def explain(refused: RefusedError) -> str:
 
 
 def descriptions_for(refused: RefusedError) -> str:
-    """Return the lines with the descriptions that a refusal offers, if any. They stay at the site."""
+    """Return the lines with the dataset.json fields that an error suggests, if any. They must stay at the site."""
     return "\n".join(map(str, refused.choices)) if isinstance(refused, UndescribedError) else ""
 
 
@@ -109,11 +112,14 @@ def setting(key: str, value: object) -> str:
 
 
 def competing(cause: str, settings: Iterable[str]) -> ExplainedError:
-    """Return the error for a folder that has several readings, each with the line of dataset.json that chooses it."""
+    """Return the error for a folder that can be read in several ways.
+
+    `settings` has the line of dataset.json that chooses each way.
+    """
     remedy = "run `fedward data check` at the site for the line of dataset.json that decides"
     lines = listed(settings, separator=", or ")
     return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, f"choose in dataset.json with {lines}")
 
 
 Choice = OfferedDescription
-"""The name of `OfferedDescription` up to 0.5."""
+"""An alias of `OfferedDescription` for programs that use this older name."""

@@ -32,7 +32,9 @@ def region_names(data: Data) -> tuple[str, ...]:
 def region_codes(
     labels: Labels, data: Data, *, may_list: bool = True
 ) -> tuple[NDArray[np.unsignedinteger[Any]], NDArray[np.uint8]]:
-    """Number the parts into which the job's regions divide a label map; part 0 is in no region.
+    """Return the lookup tables that convert label values into the job's regions, which may overlap.
+
+    Label values that belong to the same set of regions form one "part". Part 0 belongs to no region.
 
     Args:
         labels: the labels of the data set, or a scan's legend.
@@ -65,7 +67,7 @@ def region_codes(
 
 
 def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
-    """Return for each region whether it has values that only an undrawn label covers."""
+    """Return for each of the job's regions whether it needs a label that this site declares not to have drawn."""
     regions = _region_labels(folder.labels, data, may_list=not folder.named_by)
 
     def is_undrawn(names: Sequence[str]) -> bool:

@@ -1,4 +1,4 @@
-"""Find the traits of a data set that a trainer reports to the hub."""
+"""Find the properties of a data set that affect how its scores must be read. A trainer reports them to the hub."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from fedward_protocol.plan import Data
 
 
 def traits_of(cases: Sequence[Listed[Any]], data: Data) -> tuple[str, ...]:
-    """Return the traits of the data sets of these cases. They follow from declarations, never from a scan or mask."""
+    """Return the codes that say whether these cases' data sets lack declared patients, or have unlabelled slices.
+
+    The codes depend only on declarations, never on the content of a scan or mask.
+    """
     folders = {case.folder.root: case.folder for case in cases}.values()
     applies = {
         Trait.PATIENTS_UNDECLARED: any(not patient_sources(folder, data) for folder in folders),

@@ -28,7 +28,7 @@ def folder_words(name: str) -> Words:
 
 
 def pieces_of(word: str) -> Words:
-    """Part a word's number from its letters: img001 gives img and 001. A hash stays whole."""
+    """Split a word into its letters and numbers: img001 gives img and 001. A hash stays whole."""
     match = _NUMBERED.fullmatch(word)
     return tuple(filter(None, match.groups())) if match else (word,)
 

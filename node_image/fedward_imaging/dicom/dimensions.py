@@ -67,7 +67,10 @@ def _echoes(slices: list[Slice]) -> Parts:
 
 
 def _acquisitions(slices: list[Slice]) -> Parts:
-    """Separate passes over the same part of the body; consecutive blocks of slices are one volume."""
+    """Split slices by acquisition number if the acquisitions cover the same part of the body.
+
+    Acquisitions that follow each other along the body, and interleaved MR slices, stay one volume.
+    """
     depths = depths_of([each.frame for each in slices])
     numbers = np.array([each.frame.moment.acquisition for each in slices])
     blocks = [depths[numbers == number] for number in set(numbers)]

@@ -21,7 +21,7 @@ SAME_POSITION_MM = 0.01
 _NEGLIGIBLE_SHIFT = 0.2
 """The largest in-plane shift between slices, in pixels, that is put down to rounding and ignored."""
 _WIDE = 1.45
-"""From this multiple of the usual gap on, a slice may be missing."""
+"""A gap between slices of at least this multiple of the usual gap may mean that a slice is missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,8 @@ class Layout:
 
     Attributes:
         size: columns and rows of a slice.
-        corners: (slices, 3): each first pixel, in voxels of the grid. (0, 0, n) unless the stack is tilted or uneven.
+        corners: (slices, 3): the position of each slice's first pixel, in voxels of the grid. For slice n it is (0, 0,
+            n), unless the stack is tilted or unevenly spaced.
         crop: the part of a single picture that the grid holds.
     """
 
@@ -112,7 +113,7 @@ def is_even(depths: Floats) -> bool:
 
 
 def lay_out_radiograph(frame: Frame, size: tuple[int, int], crop: Box | None = None) -> Layout:
-    """Lay out a projection or an ultrasound picture with the axes of a PNG file of it."""
+    """Return the grid of a radiograph or ultrasound picture, with the axes that a PNG export of it would have."""
     height, width = frame.spacing or (1, 1)
     notes = () if frame.spacing else ("the image has no pixel size, so 1 mm is assumed",)
     left, top, right, bottom = crop or (0, 0, *size)

@@ -37,7 +37,7 @@ Content: TypeAlias = Literal["image", "raw", "map", "tomosynthesis", "volume"]
 RADIOGRAPHS = frozenset({"CR", "DX", "DR", "MG", "RG", "PX", "IO"})
 
 _LABEL_TAGS = (0x00620002, 0x30060010, 0x30060020)
-"""The long sequences of SEG and RTSTRUCT start with one of these."""
+"""The tags at which the long sequences of SEG and RTSTRUCT files start. Reading a header stops there."""
 _STOP_TAGS = frozenset((*PIXEL_TAGS, *_LABEL_TAGS))
 _PLAIN_SYNTAXES = (uid.ImplicitVRLittleEndian, uid.ExplicitVRLittleEndian)
 _SKIMMED_BYTES = (1 << 15, 1 << 18)

@@ -121,7 +121,10 @@ def _centres_on(outline: Floats) -> NDArray[np.intp]:
 
 
 def _enumerate(counts: NDArray[np.intp]) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
-    """Return each index as often as its count, and the number of each repetition."""
+    """Return each index i repeated `counts[i]` times, and a counter from 0 within each run.
+
+    For example, [2, 1] gives [0, 0, 1] and [0, 1, 0].
+    """
     indices = np.repeat(np.arange(len(counts)), counts)
     earlier = np.cumsum(counts) - counts
     return indices, np.arange(len(indices)) - earlier[indices]

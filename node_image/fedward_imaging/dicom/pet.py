@@ -99,7 +99,11 @@ def decay_reference(files: Sequence[Attributes], acquired: Sequence[str]) -> Dec
 
 
 def _uses_other_clock(other: DecayReference, earliest: str, offset: float, tolerance: float) -> bool:
-    """Return whether a vendor's private time contradicts the frames too, as after an anonymiser has shifted these."""
+    """Return whether the vendor's private scan time, `other`, disagrees with the start that the frames' times give.
+
+    That start is `offset` seconds after `earliest`. The two disagree if an anonymiser has shifted only the public
+    times.
+    """
     return abs(_elapsed(earliest, other.moment, needs_dates=False) + other.offset - offset) > tolerance
 
 
@@ -138,7 +142,10 @@ def _kilograms(file: Attributes) -> float:
 
 
 def _body_measure(file: Attributes, measure: str) -> float:
-    """Return what the activity was multiplied by in place of the weight, in thousands of grams or of cm²."""
+    """Return the body size by which a stored SUV was normalised instead of by weight.
+
+    For the `measure` BSA, this is the surface area in thousands of cm². Otherwise it is the lean or ideal weight in kg.
+    """
     weight = _kilograms(file)
     height = (file.number("PatientSize") or 0) * 100
     if not 30 <= height <= 260:
@@ -163,7 +170,7 @@ def _body_measure(file: Attributes, measure: str) -> float:
 
 
 def _remaining_dose(file: Attributes, reference: DecayReference) -> float:
-    """Return the injected becquerels at the time that an image's values stand for."""
+    """Return the injected dose in becquerels, decayed to the time to which the image's values refer."""
     drug = file.first("RadiopharmaceuticalInformationSequence")
     dose = drug.number("RadionuclideTotalDose") or 0
     if dose < 1e4:  # enhanced PET and some scanners state megabecquerels

@@ -24,7 +24,11 @@ class References:
     frames_of_reference: frozenset[str]
 
     def match(self, series: Series) -> int:
-        """Return REFERENCED (2), SAME_FRAME_OF_REFERENCE (1) or UNRELATED (0)."""
+        """Return how closely the SEG or RTSTRUCT is tied to a series.
+
+        The result is REFERENCED (2) if it names the series or its images, SAME_FRAME_OF_REFERENCE (1), or UNRELATED
+        (0).
+        """
         if series.info.kind != "image":
             return UNRELATED
         if self.sop_uids & series.sop_uids:

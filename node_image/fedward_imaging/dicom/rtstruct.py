@@ -145,9 +145,10 @@ def _polygons(contours: list[Attributes]) -> list[Floats]:
 
 
 def _as_rt_utils_meant(polygons: list[Floats], layout: Layout) -> tuple[list[Floats], tuple[str, ...]]:
-    """Move the points of rt-utils back to the centres that it traced, as its own reader does, and return notes.
+    """Correct contours that the library rt-utils has misplaced, and return them with notes for the user.
 
-    It exchanges the width and the height of pixels, and early versions round to whole millimetres.
+    rt-utils exchanges the width and height of pixels, and its early versions round to whole millimetres. The points are
+    moved back to the pixel centres that it traced, as its own reader does.
     """
     planes = _on_slices(polygons, layout)
     outlines = [(outline, affine) for found, affine in planes for outline in _in_pixels(found, affine)]
@@ -214,7 +215,10 @@ def _on_own_planes(polygons: list[Floats], layout: Layout) -> list[tuple[list[Fl
 
 
 def _drawing_plane(polygons: list[Floats], layout: Layout) -> Affine:
-    """Return a raster parallel to all contours: the scan's own, or else a finer one."""
+    """Return the affine of a pixel grid that is parallel to all contours, on which they can be filled.
+
+    That is the grid of the scan's slices or, for oblique contours, one with pixels a third as wide.
+    """
     own = slice_affine(layout, 0)
     centred = np.hstack([polygon[:3] - polygon[:3].mean(axis=1, keepdims=True) for polygon in polygons])
     if np.abs(own[:3, 2] @ centred).max() <= SAME_PLANE_MM:

@@ -27,7 +27,10 @@ _CLUES: tuple[Callable[[Header], Hashable], ...] = (
     lambda header: (header.info.study_uid, re.sub(r"\d+\W*$", "", header.info.description)),
     lambda header: (PurePath(str(header.source)).parent, header.info.description, header.info.series_number),
 )
-"""What the slices of one volume may still share, the surest first. Siemens numbers descriptions: sax_b1, sax_b2."""
+"""Functions that give the header values which the slices of one volume may share, the most reliable first.
+
+One ignores a number at the end of the description, because Siemens names slices like sax_b1 and sax_b2.
+"""
 
 
 def is_one_slice(headers: Sequence[Header]) -> bool:
@@ -39,7 +42,7 @@ def is_one_slice(headers: Sequence[Header]) -> bool:
 
 
 def join_scattered(series: dict[str, list[Header]]) -> dict[str, list[Header]]:
-    """Join the series of one slice each that form a stack; it gets the first of their keys."""
+    """Merge single-slice series that together form one volume. The merged series keeps the first of their keys."""
     joined = dict(series)
     single = sorted(key for key, headers in series.items() if is_one_slice(headers))
     for clue in _CLUES:

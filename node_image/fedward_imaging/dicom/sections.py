@@ -38,7 +38,7 @@ class Drawing:
 
     Attributes:
         spacing: the distance between the planes on which the structure was drawn, in millimetres; 0 if unknown.
-        is_coarse: a section stands for several slices, even if it lies on one.
+        is_coarse: each section is thicker than the scan's slices, so it also fills neighbouring slices.
     """
 
     sections: Sequence[Section]

@@ -100,7 +100,10 @@ class Seg:
         return 1 if is_binary else (self._file.integer("MaximumFractionalValue") or 255) / 2
 
     def _affine(self, index: int, stack: Stack) -> Affine | None:
-        """Place a frame by its position, or else on its source image; None if that is another picture."""
+        """Return the affine of a SEG frame, from its own position or else from that of its source image.
+
+        The result is None if the frame was drawn on another 2D picture than the one in `stack`.
+        """
         frame = self._frames[index]
         if frame.has_position and frame.spacing and not stack.series.is_picture:
             steps = axes_of(frame.orientation) * np.array([[frame.spacing[1]], [frame.spacing[0]], [1]])

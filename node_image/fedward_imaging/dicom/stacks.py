@@ -19,10 +19,10 @@ from fedward_protocol.datasets.identifiers import loose
 
 SELECTORS = tuple(DIMENSIONS)
 DRAWN = "drawn"
-"""As the value of a selector: the volume that has contours."""
+"""The value in a rule's `select` that chooses whichever volume of a series has contours."""
 
 Address = tuple[tuple[str, str | float], ...]
-"""The selectors and values that lead to one volume of a series."""
+"""Identifies one volume of a series by pairs of a dimension, such as "timePoint", and its value."""
 
 _PLURALS = {"bValue": "b-values", "echo": "echoes", "timePoint": "time points"}
 
@@ -98,7 +98,7 @@ def select_stack(
 
 
 def choices(series: Series) -> dict[str, list[str | float]]:
-    """Return the selectors that a series needs, and their values."""
+    """Return the dimensions, such as echo or time point, in which a series has several volumes, with their values."""
     found: dict[str, list[str | float]] = {}
     if series.is_picture:
         return found
@@ -112,7 +112,10 @@ def choices(series: Series) -> dict[str, list[str | float]]:
 
 
 def addresses(series: Series) -> dict[tuple[str, int], set[Address]]:
-    """Return the volumes that each image of a series belongs to: one, unless files share a UID."""
+    """Map each image of a series, as (SOP instance UID, frame index), to the volumes that it belongs to.
+
+    That is one volume, unless files share a UID.
+    """
     volumes: dict[Address, list[Slice]] = {(): _candidates(series)[0]}
     for name, split in DIMENSIONS.items():
         for address, slices in list(volumes.items()):
@@ -140,7 +143,10 @@ def _images(slices: list[Slice]) -> Images:
 
 
 def _choose_drawn(name: str, parts: Parts, drawn: Images) -> tuple[list[Slice], tuple[str, ...]]:
-    """Return the part with contours, or else the first, and notes."""
+    """Among the volumes along the dimension `name`, return the slices of the one with contours, or else of the first.
+
+    Also return notes for the user. Raise a DicomError if several volumes have contours.
+    """
     found = {value: slices for value, slices in parts.items() if drawn & _images(slices)}
     if len(found) > 1:
         raise DicomError(
@@ -152,7 +158,10 @@ def _choose_drawn(name: str, parts: Parts, drawn: Images) -> tuple[list[Slice], 
 
 
 def _is_time(name: str, slices: list[Slice]) -> bool:
-    """Return whether a dimension can be left to timePoint: acquisitions that repeat the same positions."""
+    """Return whether the dimension `name` is "acquisition" and only repeats the same slice positions.
+
+    Such volumes are selected as time points instead.
+    """
     if name != "acquisition":
         return False
     counts = {len(group) for group in by_position(slices)}

@@ -91,7 +91,10 @@ class Structures:
         return drawing
 
     def _check_volume(self, name: str, stack: Stack) -> None:
-        """Keep the outlines of different time points, such as systole and diastole, from merging."""
+        """Raise if a structure has contours on several volumes of its series, such as systole and diastole.
+
+        Add a note if it was drawn on another volume than the selected one.
+        """
         positions = _positions(stack)
         sources = [known for images in self._file.drawn_on(name) if (known := positions.keys() & images)]
         distinct = set(map(min, sources))

@@ -1,4 +1,7 @@
-"""A site's part in the profiles that a model carries. They leave with its update, and pass the same filters."""
+"""Compute a site's share of the statistics ("profiles") with which a model flags doubtful predictions.
+
+They are buffers of the network, so they leave with the site's update and pass the same privacy filters.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +31,16 @@ from fedward_protocol.reasons import RefusedError
 T = TypeVar("T")
 
 _MOST_CASES = 500
-"""So many cases of a split are described. More would take time, and hardly change the profile."""
+"""The most cases of a split that enter the statistics. More would take time, and hardly change them."""
 
 _log = logging.getLogger(__name__)
 
 
 def describable(cases: Sequence[Listed[T]], split: str, min_cases: int) -> list[T]:
-    """Return the cases of a split that a profile describes; none if they are of too few patients."""
+    """Return the cases of a split from which the statistics for prediction checks are computed.
+
+    A large split is sampled. The result is empty if the cases belong to too few patients.
+    """
     return [each.kept for each in _described(cases, split, min_cases)]
 
 
@@ -44,7 +50,9 @@ def _described(cases: Sequence[Listed[T]], split: str, min_cases: int) -> Sequen
 
 
 class Calibration(Generic[T]):
-    """Describes a site's scans once, and puts its profiles into the network of each round.
+    """Computes the features of a site's scans once, and writes their statistics into the network in each round.
+
+    The model uses these statistics ("profiles") to flag scans that are unlike its training scans.
 
     Args:
         plan: the job.
@@ -64,7 +72,10 @@ class Calibration(Generic[T]):
         self._describe = _load_encoder() if has_scan_profile and any(self._cases.values()) else None
 
     def contribute(self, network: torch.nn.Module, task: fedward.Task, region_rows: ArrayLike | None = None) -> None:
-        """Replace the received profiles by the site's own. Without `region_rows`, those that were received stay."""
+        """Overwrite the network's statistics for prediction checks with this site's, which the hub then averages.
+
+        `region_rows` are the confidence statistics of the segmented regions. Without them, the received ones are kept.
+        """
         if not (self._is_on and task.trains):
             return
         training = self._features_of(TRAINING, task)

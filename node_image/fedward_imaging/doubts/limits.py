@@ -1,10 +1,13 @@
-"""The limits beyond which a prediction gets a note. This module needs no torch, so that the hub can write reports.
+"""The limits beyond which a prediction is flagged as doubtful.
 
 A limit lies some standard deviations from the mean of the validation cases, on a logarithmic scale. A quantile could
 not be pooled over sites, and would be the value of one patient.
 
-The tensor `VALIDATION_PROFILE` has one row for the distances from the training scans. Two rows for each region follow:
-one for the confidence of its good results, and one with a vote on whether the model finds it in nearly every scan.
+The statistics are stored in the model's calibration tensor, `VALIDATION_PROFILE`. Its first row describes how far
+validation scans lie from the training scans. Two rows for each region follow: one for the confidence of its good
+results, and one with a vote on whether the model finds it in nearly every scan.
+
+This module needs no torch, so that the hub can write reports.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ DEFAULT_CONFIDENCE = 0.8
 ROW_LENGTH = row_length(2)
 
 _FEWEST_PATIENTS = 3
-"""The fewest patients behind a row. The values of two could be computed from their mean and variance."""
+"""The fewest patients whose statistics a site submits. The values of two could be computed from mean and variance."""
 _DISTANCE_DEVIATIONS = 3.5
 """The distance limit lies this many standard deviations above the mean, to allow for other hospitals' scanners."""
 _DISTANCE_SPREAD = (0.2, 0.4)
@@ -34,38 +37,44 @@ _DISTANCE_SPREAD = (0.2, 0.4)
 Few patients can underestimate it, and one odd scan among them inflates it.
 """
 _FALSE_ALARMS = 0.01
-"""The share of good results that a normal distribution would put below the limit of any region."""
+"""The share of good segmentations that may be flagged for low confidence in any region, if normally distributed."""
 _LEAST_CONFIDENCE_SPREAD = 0.2
 _CEILING = 1.01
 """Confidences are subtracted from this value, just above 1, so that the logarithm of the difference stays finite."""
 _NEARLY_ALL = 0.9
 _LEAST_VALUE = 1e-3
 _UNIT = 5.0
-"""Logarithms are stored in this unit, which keeps them near or below 1."""
+"""The statistics' logarithms are divided by this before they are stored, which keeps them near or below 1."""
 
 
 def may_describe(patients: int, min_cases: int) -> bool:
-    """Return whether a site may submit a row about so many patients."""
+    """Return whether statistics over this number of patients may leave the site for calibrating prediction checks."""
     return patients >= _FEWEST_PATIENTS and not is_small_group(patients, min_cases)
 
 
 def first_rows(regions: int) -> NDArray[np.float32]:
-    """Return the tensor of a model that has no limits yet."""
+    """Return the initial, all-zero tensor of calibration statistics: one row for scan distances, and two per region."""
     return np.zeros((1 + 2 * regions, ROW_LENGTH), np.float32)
 
 
 def distance_row(distances: ArrayLike) -> NDArray[np.float32]:
-    """Return a site's row about the distances of its validation scans from the training scans."""
+    """Encode how far a site's validation scans lie from the training scans, as a row of the calibration tensor.
+
+    The row holds the first two moments of the distances' logarithms.
+    """
     return _write_moments(distances)
 
 
 def confidence_row(confidences: ArrayLike) -> NDArray[np.float32]:
-    """Return a site's row about the confidence of its good results in one region."""
+    """Encode the confidences of a site's good segmentations of one region, as a row of the calibration tensor."""
     return _write_moments(np.subtract(_CEILING, confidences))
 
 
 def presence_row(is_found: Sequence[bool]) -> NDArray[np.float32]:
-    """Return a site's vote on whether the model finds a region in nearly all of its validation cases."""
+    """Encode whether the model finds a region in nearly all validation cases of a site.
+
+    The result is a row of the calibration tensor, which the hub averages over the sites.
+    """
     return write_row([sum(is_found) >= _NEARLY_ALL * len(is_found), 0])
 
 
@@ -85,7 +94,10 @@ class Limits:
 
     @classmethod
     def read(cls, tensor: Floats | None, regions: Sequence[str] = ()) -> Limits:
-        """Return the limits in a model's tensor, if it has one."""
+        """Compute the limits from a model's tensor of validation statistics.
+
+        Without a tensor, nothing is calibrated.
+        """
         if tensor is None:
             return cls()
         confidence = {}

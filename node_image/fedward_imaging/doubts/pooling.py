@@ -1,8 +1,10 @@
-"""Pool the sites' means in a tensor of the model, which the hub averages like a running mean.
+"""Average statistics over the sites by storing them in a tensor of the model, which the hub averages anyway.
 
-Each row of such a tensor starts with a weight, and has its means times that weight. A site abstains with a row of
-zeros, and the average of the other sites can still be read. Each row ends with checksums. Any weighted mean preserves
-them, but noise, a sparse update or a median does not. A row that has been changed so counts as missing.
+Each row of such a tensor starts with a weight, followed by a site's means times that weight. A site with nothing to
+report sends a row of zeros, and the average of the other sites can still be read.
+
+Each row ends with checksums. Any weighted mean preserves them, but noise, a sparse update or a median does not. A row
+whose checksums fail counts as missing.
 """
 
 from __future__ import annotations
@@ -15,14 +17,14 @@ from numpy.typing import ArrayLike, NDArray
 Floats: TypeAlias = NDArray[np.floating[Any]]
 
 _WEIGHT = 0.01
-"""The weight of a site's row. It is small, so that the rows add little to the norm of an update."""
+"""The weight that starts each row of statistics. It is small, so that the rows add little to the norm of an update."""
 _CHECKSUMS = 3
 _TOLERANCE = 1e-4
 """The largest checksum error, relative to a row's weight. Rounding, also by secure aggregation, stays below it."""
 
 
 def row_length(means: int) -> int:
-    """Return the length of a row with so many means."""
+    """Return the length of a row of pooled statistics: a weight, this number of means, and the checksums."""
     return 1 + means + _CHECKSUMS
 
 
@@ -33,7 +35,10 @@ def write_row(means: ArrayLike) -> NDArray[np.float32]:
 
 
 def read_row(row: Floats) -> Floats | None:
-    """Return the pooled means; None if all sites abstained, or if the row is no weighted mean of theirs."""
+    """Decode the means from a row that the hub has averaged over the sites.
+
+    The result is None if no site contributed, or if the checksums show that a filter has changed the row.
+    """
     values = row[:-_CHECKSUMS].astype(np.float64)
     error = np.abs(_checksums(values) - row[-_CHECKSUMS:]).max()
     weight = values[0]

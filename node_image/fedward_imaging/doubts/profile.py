@@ -1,7 +1,7 @@
-"""The profile of the training scans: the rounded means of their features, and one variance for all features.
+"""Summarise the training scans as a "profile": the rounded means of their features, and one variance for all.
 
-Anything finer shows whose scans were used. So do the exact means, to someone who has other scans of the same kind.
-`python -m bench membership` measures that.
+The profile is coarse on purpose. Exact means, or anything finer, would show whose scans were used to someone who has
+other scans of the same kind. `python -m bench membership` measures that.
 """
 
 from __future__ import annotations
@@ -19,21 +19,22 @@ from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, SCAN_PROFILE, SC
 from fedward_protocol.tensors import has_covariance
 
 FEATURES = 232
-"""The channels of the last three stages of the encoder in `features`."""
+"""The length of a scan's feature vector: the channels of the pretrained encoder's last three stages."""
 LENGTH = SCAN_PROFILE_LENGTH
 
 _STEP = 3
-"""Means are rounded to multiples of about so many standard deviations, so that one patient changes few of them."""
+"""Feature means are rounded to multiples of this many standard deviations, so that one patient changes few of them."""
 _SHRINKAGE = 0.6
-"""The correlations in a model of version 0.5 are reduced by this share."""
+"""The share by which correlations are shrunk in a profile with a full covariance matrix, as older models have."""
 _LEAST_VARIANCE = 1e-5
 """The amount added to each variance, so that a constant feature is not divided by its rounding errors."""
 
 
 def site_profile(features: Floats, patients: Sequence[str] | None = None) -> NDArray[np.float32]:
-    """Return what a site submits of its features (scans, `FEATURES`); zeros if they are of too few patients.
+    """Return the rounded means and the variance of a site's features (scans, features), encoded for averaging.
 
-    Each patient counts once, so that none stands out by having many scans. Without `patients`, each scan is one.
+    The result is all zeros if the scans belong to too few patients. Each patient has the same weight, however many
+    scans they have. Without `patients`, each scan counts as a patient.
     """
     owners = [str(number) for number in range(len(features))] if patients is None else patients
     scans = Counter(owners)
@@ -45,7 +46,10 @@ def site_profile(features: Floats, patients: Sequence[str] | None = None) -> NDA
 
 
 def coarsened(tensor: Floats) -> NDArray[np.float32]:
-    """Return a profile of version 0.5 as a coarse one, followed by zeros so that it keeps its length."""
+    """Reduce an older model's statistics of its training scans to rounded means and one variance.
+
+    `tensor` holds a full covariance matrix. The result is padded with zeros to the same length.
+    """
     result = np.zeros(len(tensor), np.float32)
     if moments := _read_covariance(tensor):
         mean, covariance = moments
@@ -55,14 +59,17 @@ def coarsened(tensor: Floats) -> NDArray[np.float32]:
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """The mean of the features, and the inverse of their covariance, which is diagonal since version 0.6."""
+    """The mean and the inverse covariance of the training scans' features.
+
+    The matrix is diagonal, except in older models.
+    """
 
     mean: Floats
     precision: Floats
 
     @classmethod
     def read(cls, tensor: Floats | None) -> Profile | None:
-        """Return the profile in a model's tensor, if it has a usable one."""
+        """Decode the training scans' feature statistics from a model's tensor; None if absent or damaged."""
         if tensor is None:
             return None
         if has_covariance({SCAN_PROFILE: tensor}):
@@ -84,13 +91,19 @@ class Profile:
         return cls(mean, directions / (variances.clip(min=0) + _LEAST_VARIANCE) @ directions.T)
 
     def distances(self, features: Floats) -> Floats:
-        """Return the squared Mahalanobis distance of each row, divided by the number of features."""
+        """Return each scan's squared Mahalanobis distance from the training scans, divided by the number of features.
+
+        `features` is (scans, features).
+        """
         centred = features - self.mean
         return np.asarray((centred @ self.precision * centred).mean(axis=1))
 
 
 def _coarse_row(mean: Floats, variance: float) -> NDArray[np.float32]:
-    """Round the variance to a power of the root of 2, and the means. Unlike variances, mean squares can be averaged."""
+    """Round feature means and their variance, and encode them as a row that the hub can average.
+
+    The variance is rounded to a power of √2. The row holds mean squares, because variances cannot be averaged.
+    """
     variance = 2 ** (round(2 * math.log2(max(variance, _LEAST_VARIANCE))) / 2)
     step = _STEP * math.sqrt(variance)
     rounded = step * np.round(mean / step).astype(int)  # a float would keep the sign of a mean that becomes 0
@@ -98,7 +111,7 @@ def _coarse_row(mean: Floats, variance: float) -> NDArray[np.float32]:
 
 
 def _read_covariance(tensor: Floats) -> tuple[Floats, Floats] | None:
-    """Return the mean and the covariance in a profile of version 0.5, if it is intact."""
+    """Return the features' mean and full covariance from an older model's tensor; None if empty or damaged."""
     means = read_row(tensor)
     if means is None:
         return None

@@ -19,9 +19,9 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import has_covariance
 
 _LIMIT_OF_COPIES = 4.0
-"""The distance limit for a profile that `fedward models strip` has made coarse.
+"""The limit for unfamiliar scans in a model whose feature statistics `fedward models strip` has rounded.
 
-The training scans' mean distance from such a profile is about 1.7.
+It applies to a scan's distance from these statistics. The training scans' own mean distance is about 1.7.
 """
 _UNCALIBRATED = "not calibrated: the limit for scans of another kind, because the model's covariance was removed"
 
@@ -40,14 +40,17 @@ class ScanCheck:
 
     @classmethod
     def impossible(cls, cause: str) -> ScanCheck:
-        """Return the check that finds nothing, and states why."""
+        """Return a check that never flags a scan, and reports `cause` as the reason why scans cannot be checked."""
         return cls(None, (f"not checked: whether the scans are of the kind that trained the model, because {cause}",))
 
     @classmethod
     def of_profiles(
         cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path, warn: Callable[[str], None] | None = None
     ) -> ScanCheck:
-        """Return the check that a network's profiles allow. The check takes a scan as `ScanFeatures` does."""
+        """Build the check from the statistics of the training scans that a network stores in its buffers, `profiles`.
+
+        The check takes a prepared scan (slices, channels, height, width). The encoder is looked for beside `weights`.
+        """
         if warn and has_covariance(profiles):
             warn(COVARIANCE_WARNING)
         is_copy = not (plan.training.coarse_profile or has_covariance(profiles))

@@ -23,10 +23,12 @@ from fedward_imaging.importing.rules import Rules, matches, plain
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """A drawing on a case, the images that it was drawn on, and whether it references one of the case's series.
+    """A SEG or RTSTRUCT file (`drawing`) that is assigned to one volume (`stack`) of a case.
+
+    `is_direct` says whether the file references one of the case's series.
 
     Attributes:
-        only: the drawing's structures that lie on these images, if not all.
+        only: the names of the file's structures that lie on this volume; None if all do.
     """
 
     drawing: Drawing
@@ -40,12 +42,12 @@ class Layer:
 
 
 Parts = dict[str, list[tuple[Layer, list[str]]]]
-"""For each label, the drawings that have it, each with the names of its structures."""
+"""For each label, the SEG or RTSTRUCT files that contain it, each with the names of the structures that make it up."""
 
 
 @dataclass(slots=True)
 class Case:
-    """A scan and its drawings.
+    """A scan to import, with the SEG and RTSTRUCT files ("drawings") that label it.
 
     Attributes:
         may_lack_drawing: the case's study may have a drawing that cannot be used.
@@ -85,7 +87,10 @@ def report_failure(series: Series, reason: str, report: ImportReport) -> None:
 
 
 def drawn_series(drawing: Drawing, study: Study) -> tuple[list[Series], bool]:
-    """Return the series that a drawing references and True, else those in its frame of reference and False."""
+    """Return the series that a SEG or RTSTRUCT belongs to, and whether it references them directly.
+
+    If it references none, the series in its frame of reference are returned.
+    """
     if drawing.references is None:
         return [], False
     scores = [(drawing.references.match(series), series) for series in study.series if series.is_scan]
@@ -94,7 +99,7 @@ def drawn_series(drawing: Drawing, study: Study) -> tuple[list[Series], bool]:
 
 
 def plan_study(study: Study, rules: Rules, report: ImportReport) -> list[Case]:
-    """Return a study's cases, and report each series and drawing that is in none."""
+    """Return the cases that a study yields, and report each series, SEG and RTSTRUCT that belongs to none of them."""
     drawings = []
     drawn: set[str] = set()
     for drawing in study.drawings:
@@ -159,7 +164,10 @@ def has_automatic_labels(parts: Parts) -> bool:
 
 
 def lacks(labels: list[str]) -> DicomError:
-    """Return the error for labels that would be learnt as background."""
+    """Return the error for a case that has no structure for these labels.
+
+    If it were imported, the model would learn them as background.
+    """
     return DicomError(
         f"nothing is drawn for {', '.join(labels[:5])}; add the structure's name to the rules, or list the label "
         "under optional if such scans do not show it"
@@ -167,7 +175,10 @@ def lacks(labels: list[str]) -> DicomError:
 
 
 def differ(label: str, versions: Sequence[tuple[Layer, list[str]]], case: Case) -> DicomError:
-    """Return the error for drawings that differ in a label, with the rules that would choose among them."""
+    """Return the error for several SEG or RTSTRUCT files that disagree on a label.
+
+    Its remedy names the import rules that would choose among them.
+    """
     layers = [layer for layer, _ in versions]
     if len(case.first.series.series_uids) > 1 and len({layer.drawing.references for layer in layers}) > 1:
         return DicomError(f"the slices have drawings of their own for {label}; in the rules, set repeated: union")
@@ -188,7 +199,10 @@ def without_number(structure: str) -> str:
 
 
 def _check_numbered(case: Case, rules: Rules) -> None:
-    """Refuse a case whose second lesion would be background, unless the rules omit it on purpose."""
+    """Refuse a case with a structure such as Lesion_2 that has no label although Lesion has one.
+
+    The second lesion would become background. A structure that the rules omit on purpose is accepted.
+    """
     labels = {name: rules.label_of(name) for name in sorted(case.structures) if not rules.omits(name)}
     stems = {without_number(name): label for name, label in labels.items() if label}
     for name, label in labels.items():
@@ -229,7 +243,10 @@ def _skeleton(name: str) -> str:
 
 
 def _preferred(versions: list[tuple[Layer, list[str]]], case: Case, rules: Rules) -> list[tuple[Layer, list[str]]]:
-    """Prefer a person's drawing to a program's, then one on the case's own series, then what the rules prefer."""
+    """Choose among several SEG or RTSTRUCT files with the same label.
+
+    A person's contours come before a program's, then those on the case's own series, then what the rules prefer.
+    """
     if rules.repeated == "union":
         return versions
     stacks = [stack for name, stack in case.scan.items() if plain_channel(name) == plain_channel(rules.prefer or "")]
@@ -246,7 +263,7 @@ def _preferred(versions: list[tuple[Layer, list[str]]], case: Case, rules: Rules
 
 
 def _age(drawing: Drawing) -> tuple[str, str]:
-    """Return the key that sorts drawings from the oldest to the newest."""
+    """Return the key that sorts SEG and RTSTRUCT files from the oldest to the newest."""
     info = drawing.header.info
     return info.created, info.series_number.zfill(12)
 
@@ -256,7 +273,10 @@ def _selects_drawn(rules: Rules) -> bool:
 
 
 def _labelled_images(drawings: Sequence[Drawing], rules: Rules) -> Images:
-    """Return the images on which labels were drawn; before there are labels, any structure that is not omitted."""
+    """Return the images that have contours of any label.
+
+    If the rules list no labels yet, every structure that they do not omit counts.
+    """
     patterns = [pattern for names in (rules.labels or {"any": ("*",)}).values() for pattern in names]
     images: set[tuple[str, int]] = set()
     for drawing in drawings:
@@ -272,7 +292,7 @@ def _listed_images(drawing: Drawing) -> Images:
 
 
 def _sources(drawing: Drawing, study: Study, rules: Rules) -> tuple[list[Series], bool]:
-    """Return the scans that a drawing may belong to, and whether it references them.
+    """Return the series that a SEG or RTSTRUCT may belong to, and whether it references them directly.
 
     Raises:
         DicomError: the drawing is damaged, or none of its scans can be used.
@@ -298,7 +318,7 @@ def _are_registered(case: Case, series: Series, rules: Rules) -> bool:
 
 
 def _attach(drawing: Drawing, cases: list[Case], study: Study, choice: SeriesChoice, rules: Rules) -> bool:
-    """Add a drawing to the cases that it belongs to, and return whether there is one."""
+    """Add a SEG or RTSTRUCT to the cases that it belongs to, and return whether there is any such case."""
     series, is_referenced = _sources(drawing, study, rules)
     keys = {each.key for each in series}
     by_position = rules.drawn_on == "frameOfReference"
@@ -331,13 +351,16 @@ def _attach(drawing: Drawing, cases: list[Case], study: Study, choice: SeriesCho
 
 
 def _drawn_stack(drawing: Drawing, series: Series, rules: Rules) -> Stack:
-    """Return the volume that a drawing lies on, within a series that is not imported as a channel."""
+    """Return the volume that a SEG or RTSTRUCT was drawn on, within a series that is not imported as a channel."""
     selectors = dict.fromkeys(choices(series), DRAWN)
     return select_stack(series, selectors, drawn=_labelled_images([drawing], rules) if selectors else frozenset())
 
 
 def _leave_out(drawing: Drawing, cases: list[Case], study: Study, choice: SeriesChoice, rules: Rules) -> str:
-    """Return why a drawing is in no case, and add its structures to `elsewhere` of the cases at the same place."""
+    """Return the reason why a SEG or RTSTRUCT belongs to no case.
+
+    Its structures are also recorded in `elsewhere` of each case that shows the same place in another series.
+    """
     series, _ = _sources(drawing, study, rules)
     neighbours = [case for case in cases if _are_registered(case, series[0], rules)]
     for case in neighbours:

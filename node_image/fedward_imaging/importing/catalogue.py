@@ -60,7 +60,10 @@ class Drawing:
 
 @dataclass(frozen=True, slots=True)
 class Study:
-    """The series of an examination, what was drawn on them, and whether an unrecognisable file lies near them."""
+    """The series of an examination, and its SEG and RTSTRUCT files.
+
+    `is_near_damage` says whether a file too damaged to identify lies near them, and so may belong to the study.
+    """
 
     series: list[Series]
     drawings: list[Drawing]
@@ -136,7 +139,7 @@ class Catalogue:
         self._left_out.add(study.key)
 
     def drawings(self) -> Iterator[Drawing]:
-        """Yield all drawings, without reading the headers of their studies."""
+        """Yield all SEG and RTSTRUCT files, without reading the headers of their studies."""
         return map(_unpack, self._column("SELECT drawing FROM found"))
 
     def _join_parts_of_series(self) -> None:
@@ -158,7 +161,10 @@ class Catalogue:
                 self._join(study_key(header.info) for header in headers)
 
     def _join_sittings(self) -> None:
-        """Join studies such as the PET and the CT of one examination."""
+        """Merge studies that share patient, date and frame of reference, such as the PET and CT of one visit.
+
+        Studies that repeat a kind of series stay apart.
+        """
         shared = "SELECT sitting FROM images WHERE sitting != '' GROUP BY sitting HAVING COUNT(DISTINCT study) > 1"
         for sitting in list(self._column(shared)):
             kinds = defaultdict(set)
@@ -207,7 +213,10 @@ class Catalogue:
         report.other_files += batch.others
 
     def _study_of(self, drawing: Drawing) -> str:
-        """Return the study of a drawing's images. Planning systems often give it a study of its own."""
+        """Return the study of the images that a SEG or RTSTRUCT refers to.
+
+        The file's own study UID is not enough, because planning systems often give it a study of its own.
+        """
         info = drawing.header.info
         studies: set[str] = set()
         if drawing.references:
@@ -246,7 +255,11 @@ def _read_batch(sources: list[Source]) -> _Batch:
 
 @lru_cache(maxsize=64)
 def _keys(info: SeriesInfo) -> tuple[str, ...]:
-    """Return a series' values for the database columns study, patient, series, frame, sitting and kind."""
+    """Return the values by which a series is grouped in the database.
+
+    They are for the columns study, patient, series, frame (of reference), sitting (patient, date and frame together)
+    and kind (modality and description).
+    """
     sitting = sitting_key(info) if info.kind == "image" else ""
     return study_key(info), loose(info.patient_id), info.series_uid, info.frame_of_reference, sitting, kind_key(info)
 

@@ -36,7 +36,10 @@ _SAME_PLACE_MM = 0.01
 
 @dataclass(slots=True)
 class SeriesChoice:
-    """A study's scans, the series that fit a channel but cannot be used, and the others, each with its reason.
+    """The result of matching a study's series to channels.
+
+    `scans` has the chosen series. `failed` has those that fit a channel but cannot be used, and `unused` all others,
+    each with the reason.
 
     Attributes:
         passed_over: the unused series that fit a channel for which another series was chosen.
@@ -68,7 +71,7 @@ def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, Serie
 
 
 def with_optional(channels: Mapping[str, SeriesRule], *, optional: bool) -> dict[str, SeriesRule]:
-    """Return the rules with all channels optional, or none."""
+    """Return a copy of the channels' rules in which every channel's `optional` has the given value."""
     return {name: rule.model_copy(update={"optional": optional}) for name, rule in channels.items()}
 
 
@@ -255,4 +258,4 @@ def _are_registered(first: Stack, second: Stack) -> bool:
 
 
 Choice = SeriesChoice
-"""The name of `SeriesChoice` up to 0.5."""
+"""An alias of `SeriesChoice` for programs that use this older name."""

@@ -24,7 +24,7 @@ _CASE = "case"
 _PATIENT = "patient"
 _SPLIT = "split"
 _FEWEST_TO_JUDGE = 10
-"""The fewest filled cells from which a column is checked for being identifiers or free text."""
+"""A column is checked for identifiers and free text only if it has at least this many filled cells."""
 
 Cells = dict[str, str]
 """A case's cells in a table of labels, by the column's name."""

@@ -25,7 +25,7 @@ ENDING = ".nii.gz"
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A case to write into `folder`, which gets the layout of a data set."""
+    """One case for a worker process to convert. Its files are written below `folder`, in the layout of a data set."""
 
     name: str
     case: Case

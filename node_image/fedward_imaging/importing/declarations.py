@@ -19,7 +19,7 @@ MERGED = "merged_description"
 
 
 class Declarations:
-    """The dataset.json of an import, with the rules of the last import and those of this one.
+    """Merges the channels and labels of the import's rules into an existing dataset.json, keeping a person's edits.
 
     Attributes:
         present: dataset.json as the import found it.

@@ -99,9 +99,10 @@ class Pacs:
     def download(
         self, studies: Sequence[str], folder: Path, report: ImportReport, progress: Progress
     ) -> Iterator[Path]:
-        """Download the files that the folder lacks, and yield those of each study that is complete.
+        """Download the studies' files that `folder` lacks, and yield the paths of each study that is complete.
 
-        Without its last slices or one of its drawings, a study would look sound and be wrong.
+        An incomplete study is reported and skipped: without its last slices or a SEG, it would import without error and
+        be wrong.
         """
         folder.mkdir(0o700, parents=True, exist_ok=True)
         with ThreadPoolExecutor(_CONNECTIONS) as threads:

@@ -40,16 +40,19 @@ class Edits:
         return [file for file in self.files_of(case) if written.get(file) != file_digest(self._folder / file)]
 
     def can_stay(self, case: str, file: str, staged: Path) -> bool:
-        """Return whether an edited file can stay, because the staged file equals it or the one first imported."""
+        """Return whether a file that a person has edited can be kept when its case is imported again.
+
+        It can if the newly converted file, `staged`, equals either the edited file or the originally imported one.
+        """
         if not staged.exists():
             return False
         written = self._state.digests(case) or {}
         return written.get(file) == file_digest(staged) or have_same_content(self._folder / file, staged)
 
     def _untouched_by_date(self, record: ImportedCase) -> list[str]:
-        """Return the files of a case whose dates show no edit since the import.
+        """Return the files of a case whose modification times show no edit since the import.
 
-        Releases up to 0.5 stored no digests. They wrote a case's masks, then its scans, and the mapping last.
+        This serves records without digests. Their import wrote a case's masks, then its scans, and mapping.csv last.
         """
         paths = {file: self._folder / file for file in record.files}
         dates = {file: path.stat().st_mtime_ns for file, path in paths.items() if path.exists()}

@@ -19,7 +19,9 @@ from fedward_protocol.datasets.labels import label_name
 
 @dataclass(slots=True)
 class Kind:
-    """The series of one modality and description; `volumes` holds the values that a rule can select by.
+    """Counts of an export's series that share a modality and description.
+
+    `drawn` counts those with contours. `volumes` has the echoes, time points and so on that a rule can select.
 
     Attributes:
         conditions: the values of further conditions of a rule, such as `view`.
@@ -73,7 +75,7 @@ def with_channel(rules: Rules, modality: str) -> Rules:
 
 
 def with_labels(rules: Rules, studies: Iterable[Study], neutral_name: Callable[[str], str]) -> Rules:
-    """Add a label for each structure that more than half of the drawn cases have.
+    """Return the rules with a label for each structure that occurs in more than half of the cases with contours.
 
     Args:
         rules: the import's rules, which must already have channels.

@@ -111,7 +111,10 @@ class Output:
         )
 
     def note_content(self, name: str, case: Case) -> None:
-        """Record whether a case has other content than plain images, to compare it with those of other imports."""
+        """Record whether a case's series hold something other than ordinary images, such as raw radiographs.
+
+        The record lets a later import compare its cases with this one.
+        """
         contents = [stack.series.info.content for stack in case.scan.values()]
         self._contents.pop(name, None)
         if set(contents) != {"image"}:
@@ -122,9 +125,9 @@ class Output:
         self._accessions[name] = case.first.series.info.accession
 
     def note_makers(self, record: ImportedCase, parts: Parts) -> None:
-        """Add a case to "automaticLabels" if a program has made its labels.
+        """Add a case to "automaticLabels" in dataset.json if a program has made its labels.
 
-        Once a person has removed the entry, only new labels add it again.
+        If a person has removed the entry, it is added again only when the case is imported with changed content.
         """
         if record.labels and has_automatic_labels(parts):
             if self._automatic.get(record.name) != record.fingerprint:
@@ -143,14 +146,14 @@ class Output:
         return subjects
 
     def is_as_staged(self, earlier: ImportedCase, record: ImportedCase) -> bool:
-        """Return whether a case's new files equal those in the data set."""
+        """Return whether a case's newly converted files in the staging folder equal those in the data set."""
         if earlier.files != record.files or not self.is_whole(earlier):
             return False
         staged = self.staging / record.name
         return all(have_same_content(self.folder / file, staged / file) for file in record.files)
 
     def fits(self, record: ImportedCase) -> bool:
-        """Return whether a case's files have the present channels and labels."""
+        """Return whether an imported case's files have the channels and labels of the current rules."""
         return record.channels == self._channels and record.labels in ([], sorted(self.rules.labels or ()))
 
     def is_whole(self, record: ImportedCase) -> bool:
@@ -182,7 +185,7 @@ class Output:
         self.state.store("rules", self.rules.model_dump(mode="json", by_alias=True, exclude_defaults=True))
 
     def publish(self, record: ImportedCase) -> list[str]:
-        """Move a case's files from the staging folder into the data set, unless that would undo a person's work.
+        """Move a case's files from the staging folder into the data set, unless that would overwrite a person's edits.
 
         Returns:
             The edited files that would be overwritten. If there are any, the case stays as it is.

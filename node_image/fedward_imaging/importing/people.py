@@ -98,7 +98,7 @@ class People:
         return self._pseudonyms[identity]
 
     def review(self, info: SeriesInfo, place: str, notes: Findings) -> None:
-        """Note whether a case's patient may be several people, or the same as another."""
+        """Warn in `notes` if a series' patient ID may stand for several people, or its patient has several IDs."""
         identity = patient_of(info, self._rules)
         own = self.pseudonym_of(info)
         traits = _traits_of(info)
@@ -129,14 +129,21 @@ class People:
             self._namesakes[traits.name, traits.birth_date].setdefault(own, place)
 
     def conclude(self, notes: Findings) -> None:
-        """Note the patients who share name and birth date."""
+        """Add a warning to `notes` about different patients with the same name and birth date.
+
+        Call this after `review` has seen all series.
+        """
         for places in self._namesakes.values():
             if 1 < len(places) <= _MOST_IDS_OF_A_PERSON:
                 for place in places.values():
                     notes.add(place, _SPLIT)
 
     def _own_pseudonym(self, info: SeriesInfo) -> str:
-        """Derive a patient's pseudonym, or keep the one that 0.2 derived from a UTF-8 name misread as Latin-1."""
+        """Derive a patient's pseudonym from their identifiers.
+
+        If the data set already has a pseudonym that was derived from their UTF-8 name misread as Latin-1, that one is
+        kept.
+        """
         own = self._derive(*patient_of(info, self._rules))
         misread = replace(info, patient_name=info.patient_name.encode(errors="replace").decode("latin-1"))
         earlier = self._derive(*patient_of(misread, self._rules))

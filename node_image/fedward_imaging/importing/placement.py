@@ -1,4 +1,4 @@
-"""Decide which of a case's images each structure of a drawing was drawn on, so that it lands on no other."""
+"""Decide on which of a case's volumes each structure of a SEG or RTSTRUCT was drawn, so that it labels no other."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _BY_POSITION = "if nothing moves between them, set drawnOn: frameOfReference"
 
 @dataclass(slots=True)
 class Placement:
-    """The assignment of a drawing's structures to the images of one case.
+    """The assignment of the structures in a SEG or RTSTRUCT to the volumes ("stacks") of one case.
 
     Attributes:
         names: for each of the case's stacks, the names of the structures that label it.
@@ -43,7 +43,7 @@ def sources_of(drawing: Drawing) -> dict[str, frozenset[Images]]:
 def place(
     drawing: Drawing, stacks: Sequence[Stack], others: Sequence[Series], *, has_rivals: bool, by_position: bool
 ) -> Placement:
-    """Assign each structure of a drawing to the stack of a case on which it was drawn.
+    """Assign each structure of a SEG or RTSTRUCT to the volume of a case on which it was drawn.
 
     Args:
         drawing: a drawing that belongs to the case.
@@ -82,7 +82,7 @@ def _has_several_volumes(stack: Stack) -> bool:
 
 
 class _Volumes:
-    """The volumes of the series that a drawing references."""
+    """The volumes of the series that a SEG or RTSTRUCT references."""
 
     def __init__(self, stacks: Sequence[Stack], others: Sequence[Series]) -> None:
         self._stacks = stacks
@@ -100,7 +100,7 @@ class _Volumes:
         self.known = self.foreign | (distinct - self._whole_files())
 
     def listed_by(self, drawing: Drawing) -> list[Images]:
-        """Return the images in a drawing's overall list of references, if they are all of one volume."""
+        """Return the images in the file-wide reference list of a SEG or RTSTRUCT, if they all belong to one volume."""
         for found in self._addresses:
             listed = [image for image in found if drawing.references and image[0] in drawing.references.sop_uids]
             if len({place for image in listed for place in found[image]}) == 1:
@@ -108,7 +108,10 @@ class _Volumes:
         return []
 
     def holding(self, sources: list[Images]) -> int | None:
-        """Return the stack on which all contours lie, or else one that was acquired together with their images."""
+        """Return the index of the case's volume on which all contours lie, given each contour's source images.
+
+        Failing that, return a volume that was acquired at the same time as those images, or else None.
+        """
         if not sources:
             return None
         for index, stack in enumerate(self._stacks):

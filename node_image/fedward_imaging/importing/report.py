@@ -69,4 +69,4 @@ class ImportReport:
 
 
 Report = ImportReport
-"""The name of `ImportReport` up to 0.5."""
+"""An alias of `ImportReport` for programs that use this older name."""

@@ -1,4 +1,4 @@
-"""The rules that map series to channels and structures to labels."""
+"""The import rules, which map DICOM series to channels and the structures of SEG and RTSTRUCT files to labels."""
 
 from __future__ import annotations
 
@@ -92,7 +92,10 @@ class SeriesFilter(_Model):
 
 
 class SeriesRule(SeriesFilter):
-    """The series of a channel, which repetition and which of its volumes to take, and how to read it."""
+    """The import rule of one channel: which series it matches, and how that series is read.
+
+    `take` chooses among repeated series, and `select` among the volumes within a series.
+    """
 
     select: dict[str, int | float | str] = Field(default_factory=dict)
     suv: bool = True
@@ -137,7 +140,7 @@ class Rules(_Model):
         return [*(self.labels or ()), *self.undrawn]
 
     def is_optional(self, label: str) -> bool:
-        """Return whether a case may lack a drawing of this label, which then counts as absent from the scan."""
+        """Return whether a case may lack contours of this label, which then counts as absent from the scan."""
         return label_name(label) in (IGNORE, *map(label_name, self.optional))
 
     def omits(self, structure: str) -> bool:

@@ -179,10 +179,11 @@ def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: I
 
 
 def _outdated(output: Output, catalogue: Catalogue, report: ImportReport) -> set[str]:
-    """Return the names of the imported cases that this source can replace after the rules have changed.
+    """Return the names of the imported cases that must be converted again from this export because the rules changed.
 
     Raises:
-        CannotImportError: cases with the old channels or labels would stay, with a new label as background.
+        CannotImportError: the export lacks cases that have the old channels or labels. If they stayed, a new label
+            would count as background in them.
     """
     if all(record.rules == output.rules_digest for record in output.state.records()):
         return set()
@@ -245,12 +246,18 @@ def _report_conflicts(files: list[str], report: ImportReport) -> None:
 
 
 def _unwanted_predictions(catalogue: Catalogue, rules: Rules) -> set[str]:
-    """Return the UIDs of the predictions that are left out. Releases up to 0.5 have made labels of them."""
+    """Return the UIDs of the SEG and RTSTRUCT files that `fedward predict` has written and the rules do not accept.
+
+    An earlier import may have made labels of them.
+    """
     return {each.header.sop_uid for each in catalogue.drawings() if each.is_prediction and not rules.takes_predictions}
 
 
 def _remove_left_out(outdated: set[str], output: Output, report: ImportReport) -> None:
-    """Remove the outdated cases that this import has not replaced. A failure is no reason to lose a case."""
+    """Remove the `outdated` cases that the changed rules no longer yield.
+
+    A case stays if a person has edited it, or if it still fits the rules and its series merely failed to read.
+    """
     for record in output.state.records():
         if record.name not in outdated or record.rules == output.rules_digest:
             continue
@@ -301,7 +308,10 @@ def _tasks(
 
 
 def _is_part(record: ImportedCase, earlier: ImportedCase) -> bool:
-    """Return whether a later export repeats a case without some of its slices or drawings."""
+    """Return whether a case's new `record` only repeats part of its `earlier` import.
+
+    It then lacks some of the slices, SEGs or RTSTRUCTs.
+    """
     if any(files < earlier.inputs.get(key, 0) for key, files in record.inputs.items()):
         return True
     if not earlier.labels or earlier.inputs.keys() <= record.inputs.keys():

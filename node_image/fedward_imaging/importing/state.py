@@ -40,7 +40,7 @@ READER = "0.3:"
 Change it when the same files give other voxels, so that earlier cases are read again.
 """
 _BEGUN_BY = 6
-"""The `user_version` of new records. Those that a release up to 0.5 began keep 0."""
+"""The SQLite `user_version` of a new import database. One that a release up to 0.5 created keeps 0."""
 _TABLES = """
 CREATE TABLE IF NOT EXISTS digests (name PRIMARY KEY, files);
 CREATE TABLE IF NOT EXISTS departed (spelling, patient, PRIMARY KEY (spelling, patient));
@@ -103,7 +103,7 @@ class State:
         self._database.execute("DELETE FROM digests WHERE name = ?", [name])
 
     def digests(self, name: str) -> dict[str, str] | None:
-        """Return the digest of each file that was written for a case; None for a case of a release up to 0.5."""
+        """Return the digest of each file that was written for a case; None if its import stored no digests."""
         row = self._database.execute("SELECT files FROM digests WHERE name = ?", [name]).fetchone()
         return dict(json.loads(row[0])) if row else None
 
@@ -111,7 +111,10 @@ class State:
         self._database.execute("REPLACE INTO digests VALUES (?, ?)", [name, json.dumps(digests)])
 
     def keep_pseudonym(self, record: ImportedCase) -> None:
-        """Store a keyed hash of an ID that is about to be erased, so that an opt-out covers its other spellings."""
+        """Remember a patient's pseudonym under a keyed hash of their normalised ID, before the ID itself is erased.
+
+        Their opt-out then still applies if a later export spells the ID differently.
+        """
         if patient_id := record.origin[0]:
             row = [self.pseudonym("spelling", loose(patient_id)), record.patient]
             self._database.execute("REPLACE INTO departed VALUES (?, ?)", row)
@@ -122,7 +125,10 @@ class State:
         return [row[0] for row in self._database.execute("SELECT patient FROM departed WHERE spelling = ?", [spelling])]
 
     def is_newer_than(self, path: Path) -> bool:
-        """Return whether a file was last changed before the end of the last import, or no import has ended."""
+        """Return whether the last import ended after a file was last changed.
+
+        This is also true if no import has ended yet.
+        """
         mapping = self.folder / MAPPING
         return not mapping.exists() or path.stat().st_mtime_ns <= mapping.stat().st_mtime_ns
 
@@ -188,7 +194,10 @@ def check_places(source: Path | None, out: Path | None, state: Path) -> None:
 
 @contextmanager
 def open_state(root: Path, out: Path) -> Iterator[State]:
-    """Open or create the state of a data set, and keep other imports out of it."""
+    """Open or create the import records of the data set in `out`, and lock them against other imports.
+
+    `root` is the folder that holds the pseudonym key and the records of all data sets.
+    """
     root.mkdir(0o700, parents=True, exist_ok=True)
     with (root / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -212,14 +221,17 @@ def is_begun_by_earlier_release(root: Path, out: Path) -> bool:
 
 
 def _find_records(root: Path, out: Path) -> Path | None:
-    """Return the folder of the state that a data set's marker names; None if it belongs to another state."""
+    """Return the sub-folder of `root` with the import records of the data set in `out`.
+
+    The result is None if the data set was imported with another state folder or key.
+    """
     name, _, proof = (out / MARKER).read_text(errors="replace").strip().partition(" ")
     return root / name if proof == _pseudonym(_read_key(root), name) and (root / name / RECORDS).exists() else None
 
 
 @contextmanager
 def open_records(folder: Path, out: Path | None = None) -> Iterator[State]:
-    """Open one data set's folder in a state, and keep imports out of it."""
+    """Open the import records of one data set, which lie in `folder`, and lock them against other imports."""
     with (folder / "lock").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -256,4 +268,4 @@ def _pseudonym(key: bytes, *identifiers: str) -> str:
 
 
 Record = ImportedCase
-"""The name of `ImportedCase` up to 0.5."""
+"""An alias of `ImportedCase` for programs that use this older name."""

@@ -16,7 +16,7 @@ def study_key(info: SeriesInfo) -> str:
 
 
 def sitting_key(info: SeriesInfo) -> str:
-    """Return the key that groups scans by patient, date and frame of reference; "" without such a frame."""
+    """Return the key that groups scans by patient, date and frame of reference; "" without a frame of reference."""
     return ascii((loose(info.patient_id), info.study_date, info.frame_of_reference)) if info.frame_of_reference else ""
 
 
@@ -26,9 +26,10 @@ def kind_key(info: SeriesInfo) -> str:
 
 
 def complement_each_other(kinds: Collection[Collection[str]]) -> bool:
-    """Return whether the studies of one sitting, given by the kinds of their series, are parts like PET and CT.
+    """Return whether studies with one patient, date and frame of reference are parts of one examination, as PET and CT.
 
-    Studies that repeat a kind are visits, or even patients, to which a program has given one frame of reference.
+    `kinds` has the kinds of series of each study, and no kind may occur in two. Studies that repeat a kind are separate
+    visits, or even patients, to which a program has given one frame of reference.
     """
     return len(set().union(*kinds)) == sum(map(len, kinds))
 

@@ -78,7 +78,10 @@ def _fit(
 
 
 def _uncrop(file: ImageFile, grid: Grid) -> NDArray[Any] | None:
-    """Place a segmentation that 3D Slicer cropped or padded, if all that is drawn lies on the grid's voxels."""
+    """Return a segmentation that 3D Slicer has cropped or padded, restored to the full `grid`.
+
+    The result is None if its voxels do not coincide with the grid's, or if anything is drawn outside the grid.
+    """
     whole = np.zeros((*grid.shape, file.values.shape[3]), file.values.dtype, order="F")
     drawn = np.count_nonzero(file.values)
     if not drawn:

@@ -49,7 +49,10 @@ class Grid:
 
     @property
     def is_turned(self) -> bool:
-        """Whether `to_ras` changes the first two axes: those of a CT slice, but not of a picture or a radiograph."""
+        """Whether reorienting to RAS flips or swaps the first two axes.
+
+        It does for a CT slice, but not for a picture or a radiograph.
+        """
         return not np.allclose(self.ras_affine[:3, :2], self.affine[:3, :2])
 
     @property

@@ -30,7 +30,10 @@ _MILLIMETRES = {
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A segment of 3D Slicer: the voxels of a layer that have a value, or any but 0 if the value is None."""
+    """A named segment of a 3D Slicer file.
+
+    It has the voxels of `layer` that equal `value`, or all non-zero ones if `value` is None.
+    """
 
     name: str
     layer: int

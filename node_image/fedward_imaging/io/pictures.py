@@ -20,11 +20,11 @@ _FORMATS = ("PNG", "JPEG", "TIFF", "BMP", "GIF")
 
 
 class PaletteError(RefusedError):
-    """The indices of a label map's palette are no labels; only its colours can be."""
+    """A mask's palette indices are not its label values, so the mask must be read by its colours."""
 
 
 def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
-    """Read an image, or a label map if its possible values are given."""
+    """Read a 2D picture. For a mask, `labels` has the values that it may hold, which decide how a palette is read."""
     # Given a path, Pillow maps a TIFF file into memory and then mixes up the sides of a turned one.
     with path.open("rb") as stream, _open(stream) as picture:
         # A camera's further frames (MPO) are previews.
@@ -69,7 +69,10 @@ def may_have_colours(path: Path) -> bool:
 
 
 def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
-    """Drop the last of two or four channels, unless a label is drawn in it."""
+    """Drop the alpha channel of a picture with two or four channels.
+
+    If a mask is drawn only in its alpha channel, return that channel instead.
+    """
     if values.shape[3] not in (2, 4):
         return values
     colours = values[..., :-1]

@@ -23,7 +23,7 @@ from fedward_imaging.io.pictures import read_picture, without_alpha
 
 
 def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
-    """Read an image, or a label map if its possible values are given."""
+    """Read a TIFF file. For a mask, `labels` has the values that it may hold, which decide how a palette is read."""
     with tifffile.TiffFile(path) as tiff:
         page = tiff.pages.first
         shape, axes = _dimensions(tiff)

@@ -39,7 +39,10 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """One slice of a scan, with a label's drawn and predicted mask in it if the task has masks."""
+    """The slice of a scan at `position` along `axis`.
+
+    For segmentation, `masks` has a label's drawn and predicted mask.
+    """
 
     axis: int
     position: int

@@ -17,7 +17,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Doubt:
-    """How firmly the model contradicts one case's label, from 0 to 1, what looks wrong, and where it shows."""
+    """How strongly the model contradicts one case's label.
+
+    `value` runs from 0 to 1, `note` says what looks wrong, and `sections` are the slices that show it.
+    """
 
     case: Listed[Any]
     value: float
@@ -45,9 +48,9 @@ def ranked(doubts: Iterable[Doubt], plan: Plan, on_picture: Callable[[], object]
 
 
 def by_patient(pairs: Sequence[tuple[Listed[Any], T]]) -> list[list[T]]:
-    """Group the values of the cases on which a site is judged.
+    """Group per-case values by patient, for the summary of a site's label quality.
 
-    Test patients must not influence the researcher's choices, so they count only at a site that has no others.
+    Test cases are left out, because they must not influence the researcher's choices, unless the site has no others.
     """
     groups: dict[str, list[T]] = {}
     for case, value in [pair for pair in pairs if pair[0].split != TEST] or pairs:

@@ -24,7 +24,10 @@ from fedward_protocol.tasks import task_of_job
 
 @dataclass(frozen=True, slots=True)
 class SiteCases:
-    """The cases by split, the numbers of those that are unusable or set aside, and the codes that qualify scores."""
+    """A site's cases by split, with the numbers of cases that are unusable (`skipped`) or set aside.
+
+    `traits` are codes that affect how scores must be read, for example that the data set declares no patients.
+    """
 
     by_split: dict[str, list[Case]]
     skipped: int
@@ -82,7 +85,11 @@ def _read(selection: Selection, numbers: dict[str, int], listed: Listed[bool]) -
 def _painted(
     labels: NDArray[np.int8], sizes: NDArray[np.int64], numbers: dict[str, int], data: Data
 ) -> NDArray[np.int64]:
-    """Return each part's value in a label map, from the table (parts, labels) and each label's number of voxels."""
+    """Return the label value to write for each combination of overlapping labels.
+
+    `labels` is (combinations, labels), with 1 where a combination includes a label. Where labels overlap, the last in
+    `data.labelValues` wins, or else the one with the fewest voxels in `sizes`.
+    """
     names = list(numbers)
     parts_in = (labels == 1).sum(axis=0)
     largest_first = sorted(range(len(names)), key=lambda column: (-sizes[column], -parts_in[column]))

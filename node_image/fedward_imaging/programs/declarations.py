@@ -64,7 +64,10 @@ def _open(root: Path, data: Data) -> Dataset | None:
 
 
 def _file_that_holds_out(root: Path) -> str:
-    """Return the name of a file that lists test cases or sets some aside, if Fedward knows the format of the scans."""
+    """Return the name of the data set's file that declares test cases or set-aside cases; "" if there is none.
+
+    The result is also "" if the folder has no image in a format that Fedward reads.
+    """
     for wanted, pattern in _HELD_OUT.items():
         for name in misnamed_files(root, wanted) or [wanted]:
             if wanted == SPLIT and _is_foreign_split(root / name):

@@ -16,27 +16,34 @@ from fedward_imaging.segmentation.resampling import cut, resample
 from fedward_imaging.segmentation.sampling import Draw, Samples, source_sizes, window
 
 _CROP = (1, 2, 3, 4)
-"""The axes of a batch (crops, channels, X, Y, Z) that belong to one crop."""
+"""The axes of a batch (crops, channels, X, Y, Z) to reduce over for one value per crop."""
 _TINY = 1e-7
 
 
 class Crop(NamedTuple):
-    """A training example: image (channels, *patch), and label (1, *patch) and parts as in `Item`."""
+    """One training example: an image (channels, *patch) and a label map (1, *patch).
+
+    The map's values are row numbers of the table `parts`, which says for each region whether such a voxel is outside it
+    (0), inside it (1) or unknown (2).
+    """
 
     image: torch.Tensor
     label: torch.Tensor
     parts: torch.Tensor
 
     def regions(self) -> torch.Tensor:
-        """Return 0, `INSIDE` or `UNKNOWN` for each region and voxel, as (regions, *patch).
+        """Return the target (regions, *patch): 0 outside a region, 1 inside it, and 2 where that is unknown.
 
-        The loader does not compute this tensor, because it is too large with a hundred regions.
+        The data loader does not compute this tensor, because it is too large with a hundred regions.
         """
         return self.parts.T[:, self.label[0].long()]
 
 
 def augment(samples: Samples, patch: Sequence[int], device: torch.device) -> list[Crop]:
-    """Return the crops on a device. Their noise comes from torch's generator of that device."""
+    """Move the source voxels to a device, and cut, turn and augment the crops there as drawn in `samples`.
+
+    Their noise comes from torch's generator of that device.
+    """
     draws = samples.draws
     sizes = source_sizes(draws)
     channels = len(draws[0].contrast)
@@ -49,7 +56,10 @@ def augment(samples: Samples, patch: Sequence[int], device: torch.device) -> lis
 
 
 def _place(flat: torch.Tensor, draw: Draw, patch: Sequence[int], mode: str) -> torch.Tensor:
-    """Crop, turn and scale in one step, so that a turned crop has anatomy in its corners and not padding."""
+    """Cut one crop out of its flattened source voxels, rotating and scaling it in the same step.
+
+    A rotated crop then has anatomy in its corners, and not padding.
+    """
     values = flat.view(-1, *shape_of(draw.source))
     if draw.matrix is not None:
         values = resample(values, draw.source, whole(patch), draw.matrix, mode, "zeros").to(flat.dtype)
@@ -91,7 +101,7 @@ def _factors(images: torch.Tensor, values: list[list[float]]) -> torch.Tensor:
 
 
 def _gamma(images: torch.Tensor, exponents: torch.Tensor) -> torch.Tensor:
-    """Raise each crop's intensities to a power, and restore their mean and standard deviation, as nnU-Net does."""
+    """Apply gamma augmentation to each crop, and restore its mean and standard deviation, as nnU-Net does."""
     lowest = images.amin(_CROP, keepdim=True)
     changed = ((images - lowest) / (images.amax(_CROP, keepdim=True) - lowest + _TINY)) ** exponents
     deviation, mean = torch.std_mean(images, _CROP, keepdim=True)

@@ -1,4 +1,4 @@
-"""A site's vote on the post-processing of `fedward_imaging.segmentation.postprocessing`."""
+"""Compute a site's vote on whether to keep only the largest connected component of each predicted region."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 
 _VOTE = 0.1
-"""The size of a vote. It passes a filter that shares only large changes, and adds little to an update's norm."""
+"""The magnitude of a site's vote in the model's tensor.
+
+It is large enough to pass a filter that shares only large changes, and adds little to the norm of an update.
+"""
 
 
 class Ballot:
@@ -42,16 +45,17 @@ class Ballot:
             self._voters[region].add(object() if self.patient is None else self.patient)
 
     def merge(self, case: Ballot) -> None:
-        """Add the ballot of a single case of `patient`, which another thread may have filled in."""
+        """Add the Dice gains that another thread has collected for one case, and count that case for `self.patient`."""
         for region, gain in case.gains.items():
             self.gains[region] += gain
             if case._voters[region]:
                 self._voters[region].add(object() if self.patient is None else self.patient)
 
     def votes(self) -> list[float]:
-        """Return the site's vote on each region; it abstains where keeping the largest component changes nothing.
+        """Return the site's vote for each region: positive if keeping only the largest component raises the Dice.
 
-        It also abstains if the vote would be a statement about a single patient, or fewer than `minCases`.
+        It is negative if that lowers the Dice. It is 0 if nothing changes, or if the vote would describe a single
+        patient or fewer than the policy's `minCases`.
         """
         return [_VOTE * float(np.sign(gain)) if self._may_vote(region) else 0.0 for region, gain in self.gains.items()]
 

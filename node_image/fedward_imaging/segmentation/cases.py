@@ -34,17 +34,20 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 INSIDE = 1
 UNKNOWN = 2
-"""In `parts`: the voxels are marked to be ignored, or the site has not drawn the region."""
+"""Marks voxels that may or may not lie in a region: they are to be ignored, or the site has not drawn it."""
 _CROP_CENTRES = 10_000
-"""Voxels of each part, evenly spaced, among which the centres of crops are drawn."""
+"""The most voxels that are stored, evenly spaced, as candidate crop centres for each value of a case's label map."""
 
 Item: TypeAlias = Callable[[], dict[str, Any]]
-"""Returns a prepared case, from the cache or from its files.
+"""A function that returns a prepared case as a dictionary, from the cache or from the case's files.
 
-image: float32 (channels, X, Y, Z); label: (1, X, Y, Z), the parts of `region_codes`; parts: uint8 (parts, regions), 0,
-`INSIDE` or `UNKNOWN`; indices: voxels of each part; spacing: millimetres between voxels; origin: the scan's own grid;
-truth: for `original_parts`; absent: the positions of the channels that it lacks; dice_only: it has no mask,
-in a data set whose masks have undrawn slices.
+"image" is float32 (channels, X, Y, Z). "label" is (1, X, Y, Z), and holds row numbers of "parts". That table, uint8
+(rows, regions), says whether such a voxel is outside a region (0), inside it (1) or unknown (2). "indices" has a sample
+of the voxels of each row.
+
+"spacing" is the voxel size in millimetres, "origin" the scan's own grid, and "truth" the compressed label map on that
+grid. "absent" has the positions of the channels that the case lacks. "dice_only" is set for a case without a mask in a
+data set whose masks have undrawn slices.
 """
 
 
@@ -93,9 +96,10 @@ def load_cases(
 
 
 def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
-    """Return the part of each voxel (X, Y, Z), and the table (parts, regions) of 0, `INSIDE` or `UNKNOWN`.
+    """Return a scan's labels as a compact map (X, Y, Z) of "parts", and the table (parts, regions) that decodes it.
 
-    A part is a set of voxels that belong to the same regions.
+    A part is a set of voxels that belong to the same regions. The table says whether a part is outside a region (0),
+    inside it (1) or unknown (2).
     """
     legend = without_contacts(scan, used_labels(scan.legend, plan.data)) if is_softmax(plan) else scan.legend
     codes, parts = region_codes(legend, plan.data)
@@ -108,18 +112,21 @@ def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], N
 
 
 def original_parts(case: dict[str, Any]) -> NDArray[Any]:
-    """Return a prepared case's parts (X, Y, Z) on the scan's own grid."""
+    """Return a prepared case's label map (X, Y, Z) on the scan's own grid. Its values are rows of `case["parts"]`."""
     values = np.frombuffer(zlib.decompress(case["truth"]), case["label"].numpy().dtype)
     return values.reshape(case["origin"].shape)
 
 
 def cases_of(item: Item) -> Sequence[Item]:
-    """Return the cases of a training item, which is a patient if the job has differential privacy."""
+    """Return the cases behind a training item.
+
+    With differential privacy, these are all cases of one patient. Otherwise the item is a single case.
+    """
     return item.cases if isinstance(item, _Patient) else [item]
 
 
 def loading_bytes(cases: Sequence[Item]) -> int:
-    """Return the most memory that one of these items takes when it is called; 0 if all are in the cache."""
+    """Return the most memory in bytes that loading one of these cases takes; 0 if all are in the cache."""
     return max((case.nbytes for case in cases if isinstance(case, _Case | _Patient)), default=0)
 
 
@@ -201,7 +208,10 @@ def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:
 
 
 def _for_resampling(truth: NDArray[Any], scan: Scan, plan: Plan) -> NDArray[Any]:
-    """Make known slices as thick as those of the network's grid, which could otherwise fall between all of them."""
+    """Thicken the labelled slices of a sparsely labelled scan to the slice spacing of the network's grid.
+
+    Otherwise resampling could miss all of them.
+    """
     if scan.slices is None or not plan.training.spacing:
         return truth
     own = float(np.linalg.norm(scan.affine[:3, scan.slices.axis]))
@@ -218,9 +228,9 @@ def _wrap(plan: Plan, reader: CaseReader, arrays: Arrays) -> _Case:
 
 
 def spread_voxels(label: NDArray[Any], parts: int) -> tuple[list[NDArray[np.intp]], NDArray[np.intp]]:
-    """Return evenly spaced voxels of each part of a flat label map, and the size of each part.
+    """Return evenly spaced voxel indices for each value of a flattened label map, and each value's number of voxels.
 
-    A list of all voxels would take 8 bytes for each.
+    `parts` is the number of values. Keeping all indices would take 8 bytes per voxel.
     """
     chunks = [label[start : start + BLOCK_VOXELS] for start in range(0, len(label), BLOCK_VOXELS)]
     counts = np.array([np.bincount(chunk, minlength=parts) for chunk in chunks])

@@ -55,7 +55,7 @@ class SoftDice:
 
 
 class ConfidenceTally:
-    """Compares confidence and Dice in one evaluation.
+    """Collects the confidence and the Dice of each validation case, to calibrate and test the flag for low confidence.
 
     Args:
         regions: the names of the job's regions.
@@ -73,7 +73,11 @@ class ConfidenceTally:
         self._good: dict[str, list[tuple[str, float]]] = {region: [] for region in regions}
 
     def add(self, confidences: Mapping[str, float], scores: Mapping[str, float]) -> dict[str, float]:
-        """Add a case, and return the metrics that tell whether its result is poor and whether it would get a note."""
+        """Record a case's confidence and Dice for each region.
+
+        Return three metrics of 0 or 1: whether the case's Dice is poor, whether its prediction would be flagged, and
+        whether both hold.
+        """
         self._patients.add(self.patient)
         for region, confidence in confidences.items():
             self._is_found[region].append(confidence > 0)
@@ -87,9 +91,10 @@ class ConfidenceTally:
         return {name: float(value) for name, value in found.items()}
 
     def rows(self, min_cases: int) -> list[list[float]]:
-        """Return each region's confidence row and presence row for the validation profile.
+        """Return two rows of calibration statistics for each region, which the hub averages over the sites.
 
-        A row that would describe too few patients is all zeros.
+        The first describes the confidence of good results, and the second whether the region is nearly always found. A
+        row that would describe too few patients is all zeros.
         """
         rows = np.zeros((len(self._good), 2, ROW_LENGTH))
         for pair, (region, good) in zip(rows, self._good.items(), strict=True):

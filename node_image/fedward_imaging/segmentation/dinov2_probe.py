@@ -61,7 +61,7 @@ class DINOv2Probe(SliceNetwork):
         slice_axis: the axis along which a volume is segmented slice by slice.
 
     Attributes:
-        recall: returns the features of a picture if they are stored somewhere.
+        recall: a function that returns a picture's cached features, or None.
     """
 
     encoder: Any

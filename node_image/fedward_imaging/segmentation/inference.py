@@ -111,14 +111,17 @@ def segment(
 def segment_prepared(
     network: torch.nn.Module, image: torch.Tensor, origin: Origin, plan: Plan, most_logits: int = MOST_LOGITS
 ) -> Segmentation:
-    """Segment a prepared image (channels, X, Y, Z), on the grid that it comes from."""
+    """Segment a preprocessed image (channels, X, Y, Z), and return the post-processed result on the scan's own grid."""
     result = segment_without_postprocessing(network, image, origin, plan, most_logits)
     postprocess(result, network, plan)
     return result
 
 
 def postprocess(found: Segmentation, network: torch.nn.Module, plan: Plan) -> None:
-    """Keep only the largest component of the regions for which the network's votes are in favour."""
+    """Keep only the largest connected component of each region for which the sites have voted so, in place.
+
+    The votes come from validation, and are stored in a buffer of the network.
+    """
     if plan.training.largest_component:
         for region in chosen_regions(plan, network.get_buffer(LARGEST_COMPONENT_VOTES).tolist()):
             found.keep_largest_component(region_names(plan.data).index(region))
@@ -128,7 +131,7 @@ def postprocess(found: Segmentation, network: torch.nn.Module, plan: Plan) -> No
 def segment_without_postprocessing(
     network: torch.nn.Module, image: torch.Tensor, origin: Origin, plan: Plan, most_logits: int = MOST_LOGITS
 ) -> Segmentation:
-    """Return the network's own decision for each voxel."""
+    """Segment a preprocessed image onto the scan's own grid, without removing any connected components."""
     network.eval()
     outputs = len(output_names(plan))
     if is_softmax(plan):
@@ -209,7 +212,7 @@ def _boxes(windows: Windows) -> Iterable[Box]:
 def _stitch_if_it_fits(
     network: torch.nn.Module, image: torch.Tensor, windows: Windows, tile: Box, plan: Plan, device: torch.device
 ) -> torch.Tensor | None:
-    """Return the logits of a tile, or None if another process has taken their room on the GPU."""
+    """Return the logits of a tile from its sliding windows, or None if the GPU runs out of memory."""
     try:
         return _stitch(network, image, windows, tile, plan, device)
     except RuntimeError as error:
@@ -257,7 +260,10 @@ def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch
 
 
 def _decide(logits: torch.Tensor, source: Box, block: Box, origin: Origin, result: Segmentation) -> None:
-    """Resample the probabilities of `source` to a block of the scan, and write the block's regions into the result."""
+    """Turn logits into the regions of one `block` of the scan's own grid, and write them into `result`.
+
+    The logits cover the box `source` of the preprocessed image. Their probabilities are resampled before the decision.
+    """
     if not logits.sum().isfinite():  # such voxels would count as background
         detail = "the network's output is not finite; lower training.optimizer.lr, or set training.amp to false"
         raise RefusedError(Reason.TRAINING_FAILED, detail)

@@ -31,7 +31,7 @@ _MOST_WORKERS = 32
 """The most worker processes. The cap is needed because a pod without a CPU limit sees all cores of its node."""
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its free space is read
 _LONGEST_CROP_S = 600
-"""A worker that needs longer for each of its crops counts as hanging, even if it has to prepare their scans."""
+"""The data loader's timeout in seconds per crop. It is long, because a worker may first have to prepare a scan."""
 
 _log = logging.getLogger(__name__)
 

@@ -34,11 +34,13 @@ class _Sums(NamedTuple):
 def compute_loss(
     logits: torch.Tensor, regions: torch.Tensor, training: Training, block_logits: int = _BLOCK_LOGITS
 ) -> torch.Tensor:
-    """Return the loss. Where a region is `UNKNOWN` its logit is replaced by a certain no, and gets no gradient.
+    """Return the Dice loss plus the voxelwise loss.
+
+    Where a region's target is unknown, its logit is replaced by a confident "outside", and gets no gradient.
 
     Args:
         logits: (batch, outputs, X, Y, Z).
-        regions: (batch, regions, X, Y, Z): 0, `INSIDE` or `UNKNOWN`.
+        regions: (batch, regions, X, Y, Z): 0 outside a region, 1 inside it, and 2 where that is unknown.
         training: the job's training settings, which give the loss, the activation and whether pictures are resized.
         block_logits: about how many logits are held in single precision at once.
     """
@@ -63,7 +65,10 @@ def supervised_loss(stages: Sequence[torch.Tensor], regions: torch.Tensor, train
 
 
 def sampled_loss(samples: Sequence[tuple[torch.Tensor, torch.Tensor, float]], training: Training) -> torch.Tensor:
-    """Estimate the loss of whole scans from some windows: logits, regions, and how many windows each stands for."""
+    """Estimate the loss of whole scans from a sample of their windows.
+
+    Each sample has a window's logits, its target regions, and the number of windows that it represents.
+    """
     rows = [
         [weight * each for each in (*_add_up(logits, regions, training), _known_voxels(regions))]
         for logits, regions, weight in samples
@@ -73,7 +78,7 @@ def sampled_loss(samples: Sequence[tuple[torch.Tensor, torch.Tensor, float]], tr
 
 
 def _thinned(regions: torch.Tensor, shape: Sequence[int]) -> torch.Tensor:
-    """Return the voxel in the middle of each block that a coarser stage has one logit for."""
+    """Downsample the target to the `shape` of a coarser decoder stage, by taking the middle voxel of each block."""
     steps = [fine // coarse for fine, coarse in zip(regions.shape[2:], shape, strict=True)]
     return regions[:, :, *(slice(step // 2, None, step) for step in steps)]
 

@@ -103,7 +103,9 @@ def initialise(network: torch.nn.Module, plan: Plan) -> None:
 
 
 def add_backbone(network: torch.nn.Module, model: Path | None = None) -> None:
-    """Give a probe its frozen backbone, which is not among a job's weights. Other networks need none.
+    """Load the frozen DINOv2 weights into a `DINOv2Probe`, because a job's weights lack them.
+
+    Other networks are unchanged.
 
     Raises:
         RefusedError: NETWORK_INVALID if the backbone is neither beside the model's file nor on this machine.
@@ -117,7 +119,10 @@ def _load_encoder(network: SliceNetwork, file: Path) -> None:
 
 
 def _output_tensors(network: torch.nn.Module, plan: Plan) -> dict[str, bool]:
-    """Return the tensors that one more output would enlarge, and for each whether it would only gain rows."""
+    """Return the names of the tensors whose shape depends on the number of outputs.
+
+    Each name maps to whether only the tensor's first axis depends on it.
+    """
     arguments = network_arguments(plan) | {"out_channels": len(plan.output_names) + 1}
     wider = type(network)(**arguments).state_dict()
     own = network.state_dict()

@@ -45,7 +45,10 @@ class ProbeFit:
         self._rows = slice(-len(plan.data.region_names), None)
 
     def take_step(self, rate: float) -> None:
-        """Turn the received head into the one to submit."""
+        """Take one gradient step on all of the site's patients, changing the head in place.
+
+        `rate` is the learning rate.
+        """
         weight = self._network.head.weight.detach()
         gradients = map(self._gradient, self._patients)
         if private := self._training.differential_privacy:

@@ -32,10 +32,10 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """A picture, or a part of a slice, as prediction would cut it.
+    """One sliding window of a picture or slice, as a training example of the linear head.
 
     Attributes:
-        read: returns its features, and its regions (regions, X, Y): 0, `INSIDE` or `UNKNOWN`.
+        read: returns the window's features, and its target (regions, X, Y): outside (0), inside (1) or unknown (2).
         weight: the number of the patient's windows that it stands for.
     """
 
@@ -59,7 +59,7 @@ class WindowStore:
         self._uncached = 0
 
     def windows_of(self, patients: Sequence[Item]) -> list[list[Window]]:
-        """Return the windows of each training item."""
+        """Choose each patient's training windows, compute their features, and cache these as far as there is room."""
         windows = [[self._keep(*chosen) for chosen in _choose_places(each, self._plan)] for each in patients]
         if self._uncached:
             text = "the cache has no room for the features of %d windows, which slows training; %s"
@@ -67,7 +67,7 @@ class WindowStore:
         return windows
 
     def recall(self, picture: torch.Tensor) -> Features | None:
-        """Return the features of a picture if it is one of the windows."""
+        """Return the cached features of a picture that equals one of the training windows; otherwise None."""
         read = self._by_picture.get(_digest(picture))
         return _unpack(read)[0] if read else None
 
@@ -122,7 +122,7 @@ def _within(box: Box) -> Box:
 
 
 def _regions(case: dict[str, Any], box: Box) -> torch.Tensor:
-    """Return the regions (regions, X, Y, Z) of a window. Beyond the scan's edges they are unknown."""
+    """Return a window's target (regions, X, Y, Z). Voxels beyond the scan's edges are marked as unknown."""
     label = case["label"]
     regions: torch.Tensor = case["parts"].T[:, cut(label, box)[0].long()]
     is_scanned = cut(torch.tensor(True).expand(label.shape), box)

@@ -21,7 +21,7 @@ from fedward_imaging.segmentation.resampling import source_box
 from fedward_protocol.plan import Augmentation
 
 _THICK = 3
-"""Slices are thick if they lie so many times further apart than the voxels within them."""
+"""Slices count as thick if the largest voxel spacing is at least this multiple of the smallest."""
 
 Index: TypeAlias = tuple[int, int]
 """A case and a seed, so that a crop does not depend on the process that draws it."""
@@ -75,11 +75,11 @@ class Samples:
     part_counts: list[int]
 
     def tensors(self) -> list[torch.Tensor]:
-        """Return images, labels and parts."""
+        """Return the three packed tensors: `images`, `labels` and `parts`."""
         return [self.images, self.labels, self.parts]
 
     def with_tensors(self, tensors: Sequence[torch.Tensor]) -> Samples:
-        """Return the same samples with copies of their `tensors`."""
+        """Return these samples with `images`, `labels` and `parts` replaced by the given copies, in that order."""
         images, labels, parts = tensors
         return replace(self, images=images, labels=labels, parts=parts)
 
@@ -130,7 +130,10 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         )
 
     def expected_voxels(self) -> int:
-        """Return a generous mean of the voxels in a crop's source, which is larger than the crop if that is turned."""
+        """Estimate, on the high side, the mean number of voxels that are read for one crop.
+
+        A rotated or scaled crop needs more voxels than it has.
+        """
         angle = math.radians(min(self._changes.rotation, 45))
         growth = (math.cos(angle) + math.sin(angle)) * (1 + self._changes.scaling)
         turned = growth ** sum(length > 1 for length in self.patch)
@@ -202,7 +205,10 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         return corner
 
     def _centres(self, case: dict[str, Any], random: np.random.Generator) -> torch.Tensor | None:
-        """Return the voxels of the part that the crop is centred on; None if it lies anywhere."""
+        """Return the candidate centres of a crop: the voxels of a randomly chosen label.
+
+        The result is None if the crop may lie anywhere.
+        """
         is_wanted = (~_is_ignored(case) if self._centres_background else (case["parts"] == INSIDE).any(dim=1)).tolist()
         parts: list[torch.Tensor] = [
             voxels for voxels, wanted in zip(case["indices"], is_wanted, strict=True) if wanted and len(voxels)
@@ -226,7 +232,7 @@ class Sampler(torch.utils.data.Dataset[Samples]):
 
 
 def _is_ignored(case: dict[str, Any]) -> torch.Tensor:
-    """Return for each part of a case whether none of its regions is known."""
+    """Return for each value of a case's label map whether its voxels are ignored, being unknown for all regions."""
     return torch.all(case["parts"] == UNKNOWN, dim=1)
 
 

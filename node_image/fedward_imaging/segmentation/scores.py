@@ -21,12 +21,15 @@ MISSED_MM = 373.13
 """HD95 if truth or prediction is empty: the diagonal of BraTS' grid of 240 × 240 × 155 mm, or a larger scan's."""
 _FEW_POINTS = 2**17
 _VOXELS_A_POINT = 32
-"""Surfaces with over `_FEW_POINTS` points, and over one per this many voxels, are cheaper in a distance transform."""
+"""A distance transform is used instead of a search among surface points if there are many of these points.
+
+That takes more than `_FEW_POINTS`, and more than one point per this many voxels.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class _Region:
-    """One region of one case, as a measure receives it."""
+    """The true and the predicted mask of one region in one case: the input of each metric's function."""
 
     truth: Mask
     prediction: Mask
@@ -39,7 +42,7 @@ _MEASURES: dict[str, Callable[[_Region], float]] = {
     "hd95": lambda region: region.surfaces.hd95(),
     "surface_dice": lambda region: region.surfaces.share_within(region.tolerance_mm),
 }
-"""How each of `region_metrics.MEASURES` is computed. Its direction, unit and label are in `known_metrics`."""
+"""The function that computes each per-region metric, by name. Directions, units and titles are in `known_metrics`."""
 
 
 def score(names: Sequence[str], truth: Mask, prediction: Mask, spacing: Sequence[float]) -> dict[str, float]:

@@ -33,7 +33,10 @@ from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
 _SMALL_NETWORK = 2_500_000
-"""A network with more parameters is saved less often in proportion, so that the disk gets about 3 MB a second."""
+"""The number of parameters above which the interval between checkpoints grows in proportion to the network's size.
+
+This keeps the writing at about 3 MB a second.
+"""
 _ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
 """The share of all rounds in which batch normalisation uses each site's own statistics, by network.
 
@@ -54,7 +57,7 @@ class PrivateGradients(Protocol):
 
 
 def shuffled_batches(cases: int, size: int, seed: int, *, fill: bool = False) -> Iterator[list[tuple[int, int]]]:
-    """Yield batches of indices of `Crops` without end, each case once in an epoch.
+    """Yield batches of (case index, crop seed) without end, with each case once in an epoch.
 
     With `fill`, further crops complete the last batch of an epoch, since small batches harm batch normalisation.
     """
@@ -191,9 +194,10 @@ def _train(
 
 
 def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:
-    """Return whether a pretrained network trains with the averaged statistics (FixBN; Zhong et al., 2024).
+    """Return whether batch normalisation uses the frozen global statistics in this round (FixBN; Zhong et al., 2024).
 
-    Until then, each site learns with the statistics of its own scans, which the delivered model does not have.
+    A pretrained network does so in the later rounds. Before that, each site normalises with the statistics of its own
+    batches, which the delivered model does not have.
     """
     network = plan.model.network
     if network is None or network.pretrained is None:

@@ -14,10 +14,10 @@ from fedward_imaging.segmentation.inference import Segmentation
 
 
 def with_undrawn_absorbed(found: Segmentation, truth: NDArray[Any], parts: NDArray[np.uint8]) -> Segmentation:
-    """Count a predicted lesion as the organ around it, where the site draws that organ and not the lesion.
+    """Relabel a predicted lesion as the organ around it, at a site that draws the organ but not the lesion.
 
-    The prediction alone decides which piece lies within an organ, so an organ that is mistaken for its undrawn
-    neighbour stays an error. `truth` and `parts` are the result of `label_parts`.
+    Only the prediction decides whether a piece lies within an organ, so an organ that is mistaken for its undrawn
+    neighbour stays an error. `truth` and `parts` are the site's labels, from `label_parts`.
     """
     undrawn = np.flatnonzero((parts == UNKNOWN).all(axis=0)).tolist()
     if not (undrawn and found.is_exclusive):

@@ -54,7 +54,7 @@ def limits_of(network: torch.nn.Module, plan: Plan) -> Limits:
 
 
 def new_tally(network: torch.nn.Module, plan: Plan) -> ConfidenceTally | None:
-    """Return the tally for one evaluation of a network, if its job has `training.predictionChecks`."""
+    """Return a collector of confidences and Dice scores; None if the job lacks `training.predictionChecks`."""
     if not plan.training.prediction_checks:
         return None
     return ConfidenceTally(region_names(plan.data), limits_of(network, plan))
@@ -72,10 +72,11 @@ def score_cases(
     tally: ConfidenceTally | None = None,
     threads: int | None = None,
 ) -> fedward.Scores:
-    """Return the metrics of each case; `names` has its name and its patient. Ballot and tally receive each case.
+    """Segment each case, and return its metrics. `names` has each case's name and patient.
 
-    `threads` compute the metrics while the network predicts the next case; by default only beside a GPU. The results
-    do not depend on their number.
+    Each case is also added to `ballot`, the site's vote on post-processing, and to `tally`, which calibrates the
+    confidence limits. `threads` compute the metrics while the network predicts the next case; by default they are used
+    only with a GPU. The results do not depend on their number.
     """
     evaluation = plan.evaluation
     if is_test and evaluation.surface_tolerance is None:
@@ -119,7 +120,11 @@ def score_case(
     ballot: Ballot | None = None,
     tally: ConfidenceTally | None = None,
 ) -> dict[str, float]:
-    """Return the metrics of a prepared case, and add it to the ballot on post-processing and to the tally."""
+    """Segment a prepared case, and return its metrics.
+
+    The case is also added to `ballot`, the site's vote on post-processing, and to `tally`, which calibrates the
+    confidence limits.
+    """
     found = segment_without_postprocessing(network, case["image"], case["origin"], plan)
     return _measure(network, case, found, plan, votes=ballot is not None).add_to(ballot, tally)
 
@@ -133,7 +138,7 @@ class _Measured:
     ballot: Ballot
 
     def add_to(self, ballot: Ballot | None, tally: ConfidenceTally | None) -> dict[str, float]:
-        """Add the case to the site's ballot and tally, and return all of its metrics."""
+        """Add the case to the vote on post-processing and to the confidence calibration, and return its metrics."""
         if ballot:
             ballot.merge(self.ballot)
         return self.scores | (tally.add(self.confidences, self.scores) if tally else {})
@@ -177,9 +182,10 @@ def score_segmentation(
     plan: Plan,
     excess: Excess | None = None,
 ) -> dict[str, float]:
-    """Score against the result of `label_parts`, without undrawn regions and voxels that are marked to be ignored.
+    """Return the metrics of a prediction against a case's labels, `truth` and `parts` from `label_parts`.
 
-    Each region is also added to `excess`.
+    Regions that the site does not draw, and voxels that are marked to be ignored, do not count. `excess` records the
+    predicted regions that are far too large or have far too many pieces.
     """
     names = region_names(plan.data)
     found = with_undrawn_absorbed(found, truth, parts)
@@ -203,7 +209,10 @@ def _only_dice(scores: dict[str, float]) -> dict[str, float]:
 
 
 def _has_no_surface(truth: NDArray[Any], parts: NDArray[np.uint8]) -> bool:
-    """Return whether only single slices are drawn. All their voxels would count as surface, with distances near 0."""
+    """Return whether a mask consists of isolated slices between unlabelled ones.
+
+    Surface distances then mean nothing: every voxel of such a slice would count as surface, with a distance near 0.
+    """
     is_ignored = np.asarray((parts == UNKNOWN).all(axis=1))
     is_inside = np.asarray((parts == INSIDE).any(axis=1))
     return bool(is_ignored.any()) and is_cut_into_slices(_voxels(truth, is_inside), ~_voxels(truth, is_ignored))
@@ -216,7 +225,10 @@ def compare(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> tuple
 
 
 def _voxels(parts: NDArray[Any], is_wanted: Mask) -> Mask:
-    """Return the voxels of some parts. A region has few, so comparing is many times faster than a table."""
+    """Return the mask of the voxels whose value in the map `parts` is flagged in `is_wanted`.
+
+    Few values are flagged, so comparing with each is many times faster than a lookup table.
+    """
     mask = np.zeros(parts.shape, bool)
     for part in np.flatnonzero(is_wanted).tolist():
         mask |= parts == part

@@ -45,7 +45,7 @@ def shareable_targets(folder: Folder) -> tuple[str, ...]:
 
 
 def without_rare_findings(folder: Folder, targets: Sequence[str], members: Members, min_cases: int) -> tuple[str, ...]:
-    """Leave out the targets that are findings of too few patients to be named outside the site."""
+    """Remove the targets that are findings, as in Effusion|Mass, of too few patients to be named outside the site."""
 
     def may_be_named(target: str) -> bool:
         return _may_be_named(_by_class(target, members).get(PRESENT, []), min_cases)
@@ -54,7 +54,7 @@ def without_rare_findings(folder: Folder, targets: Sequence[str], members: Membe
 
 
 def classes_beside(root: Path, layout: str) -> Folder | None:
-    """Read a folder with masks for classification, if it has a table or declares targets.
+    """Read a segmentation data set again for its classes; None if it has no table of labels and declares no targets.
 
     Raises:
         RefusedError: its labels.csv cannot be followed.
@@ -70,7 +70,10 @@ def classes_beside(root: Path, layout: str) -> Folder | None:
 
 
 def classes_beside_masks(folder: Folder, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
-    """Return the targets to count in a folder from `classes_beside`, and `members` with their classes filled in."""
+    """Return the targets to count for a data set that has both masks and classes, and `members` with their classes.
+
+    `folder` is the data set as read for classification, and `members` has its segmentation cases with their patients.
+    """
     # The table may join cases that count as different patients for segmentation, and the reverse.
     joined = with_common_patients(
         [replace(case, patient=case.patient or case.name) for case in folder.cases],
@@ -94,7 +97,10 @@ def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> t
 
 
 def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> Iterator[Notice]:
-    """Warn of tiny classes. With `min_cases`, the warnings may leave the site, and name only what the statistics do."""
+    """Warn about classes with very few patients.
+
+    With `min_cases`, the warnings may leave the site, so they name only classes that have enough patients to be named.
+    """
     for target in targets:
         groups = _by_class(target, members)
         withheld = [name for name, group in groups.items() if not _may_be_named(group, min_cases)]

@@ -21,7 +21,10 @@ _SAMPLE = 5000
 _FEWEST_VOXELS = 30
 _ENCLOSED_BY_THIN_LINE = 1.5
 _ENCLOSED_BY_ANY_LINE = 10
-"""An outline encloses this many times its own area. A wall, such as that of the heart, encloses less."""
+"""A label that encloses at least this multiple of its own area is an unfilled outline, however thick its line.
+
+A real wall, such as that of the heart, encloses less.
+"""
 
 
 @dataclass(frozen=True, slots=True)

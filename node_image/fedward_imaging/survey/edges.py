@@ -17,7 +17,7 @@ _SAMPLES_IN_CELL = 4
 _FEWEST_PATIENTS = 8
 _MOST_CASES = 500
 _CHANCE = 1e-4
-"""The probability of a false alarm for each alternative placement, even if the scans do not show what is labelled."""
+"""The significance level for reporting that a change, such as mirroring, makes the masks fit their scans better."""
 
 AXES = {2: ("left-right", "top-bottom"), 3: ("left-right", "front-back", "foot-head")}
 
@@ -81,7 +81,7 @@ def _strength(values: NDArray[Any]) -> NDArray[np.float64]:
 
 
 def _peculiar(maps: Sequence[NDArray[np.uint8]]) -> _Maps:
-    """Subtract the mean of all edge maps from each, and scale the result to length 1.
+    """Return what is specific to each edge map: subtract the mean of all maps, and scale the result to length 1.
 
     A frame or a skull is in every scan, and would fit any mask.
     """

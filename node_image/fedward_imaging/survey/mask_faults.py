@@ -22,9 +22,10 @@ _FEWEST_TO_COMPARE = 8
 _DEVIATIONS = 6
 """An outlier is this many standard deviations from the median, as estimated from the median absolute deviation."""
 _RELIABLE_CONTRAST = 0.4
-"""How far a label's median contrast must be from 0.5 for a case without contrast to be suspect.
+"""A case is flagged for lacking contrast only if the label's median contrast is at least this far from neutral.
 
-A label with less, such as a lesion in ultrasound, may rightly have none.
+Contrast is the chance that a labelled voxel is brighter than one around it, so 0.5 is neutral. A faint label, such as a
+lesion in ultrasound, may rightly have none.
 """
 _FAINT_CONTRAST = 0.15
 _LEAST_HOUNSFIELD = 150
@@ -102,7 +103,10 @@ def _unusual(drawn: _Drawn, channels: Sequence[str]) -> list[str]:
 
 
 def _has_lost_contrast(contrasts: NDArray[np.float64]) -> NDArray[np.bool_]:
-    """Return the cases of (cases, channels) in which a label stands out in no channel as it usually does."""
+    """Return for each case whether a label that usually stands out from its surroundings does so in no channel.
+
+    `contrasts` is (cases, channels).
+    """
     usual = np.median(contrasts, axis=0)
     channel = np.abs(usual).argmax()
     if abs(usual[channel]) < _RELIABLE_CONTRAST:

@@ -23,10 +23,10 @@ from fedward_imaging.survey.resolution import kept_dice
 _SAMPLE = 200_000
 """Voxels of a channel from which its distribution is estimated."""
 _SPECK = 0.02
-"""Share of a label's largest piece below which another piece can be a slip in drawing."""
+"""A connected component below this share of the label's largest one may be a slip in drawing."""
 _SPECK_VOXELS = 8
 _GAP_VOXELS = 2
-"""A piece of at most `_SPECK_VOXELS`, or within this many voxels of the largest, is a slip and no second lesion."""
+"""A small component within this many voxels of the label's largest one is a slip in drawing, not a second lesion."""
 
 
 class Scale(Enum):
@@ -50,7 +50,7 @@ class Scale(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Distribution:
-    """The intensities of some voxels; the quantiles stand for equal shares of them."""
+    """The mean, the variance and evenly spaced quantiles of some voxels' intensities."""
 
     mean: float
     variance: float
@@ -59,7 +59,7 @@ class Distribution:
 
 @dataclass(frozen=True, slots=True)
 class Channel:
-    """One channel of a scan, as a whole and within the labels, if there are any."""
+    """The intensity statistics of one channel: of the whole scan, and of its labelled voxels if it has any."""
 
     scale: Scale
     whole: Distribution

@@ -39,5 +39,8 @@ def kept_dice(mask: NDArray[np.bool_], corner: Sequence[int], plane: Sequence[in
 
 
 def _margins(start: int, length: int) -> tuple[int, int]:
-    """Return the empty pixels before and after a box that align it with every grid, and keep slices apart."""
+    """Return how many empty pixels to pad before and after a box along one axis.
+
+    The padded box then starts and ends on every coarser grid, and neighbouring slices do not blend.
+    """
     return _MARGIN + start % _MARGIN, _MARGIN + -(start + length) % _MARGIN

@@ -52,7 +52,7 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 _QUANTILES = 200_000
-"""The total number of quantiles kept per channel. The cases share them, within the two limits below."""
+"""The number of intensity quantiles kept per channel for all cases together, divided equally among the cases."""
 _FEWEST_QUANTILES = 200
 _MOST_QUANTILES = 2000
 
@@ -227,7 +227,11 @@ def _classes_beside(root: Path, layout: str) -> Folder | None:
 
 
 def _with_table_of(folder: Folder, classified: Folder) -> Folder:
-    """Add a table to the account of a folder with masks, whose patients and split it gives only for classification."""
+    """Record in a segmentation data set which tables and columns give its classes, for `data check` to show.
+
+    `classified` is the same data set as read for classification. Patient and split columns that segmentation does not
+    follow are marked as being for classification only.
+    """
     if folder.tables:
         return replace(folder, columns=classified.columns)
     only = {"patients": "patients, for classification only", "split": "split, for classification only"}

@@ -20,7 +20,7 @@ _DIGITS = 3
 _SIMILAR_SIZE = 2.5
 """Largest ratio of the volumes of two labels that mirroring could turn into each other."""
 _CONSISTENT = 0.75
-"""Share of the patients with both labels in which the two must have one order."""
+"""Two labels count as a left-right pair only if they lie in the same order in this share of the patients with both."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ def network_keys(config: ConfigParser, engines: tuple[str, str]) -> list[str]:
 
 
 def as_one(networks: dict[str, torch.nn.Module]) -> torch.nn.Module:
-    """Return the only network, or several under the last parts of their keys."""
+    """Return the only network as it is, or several in a `ModuleDict`, each under its key's name after the last "::"."""
     if len(networks) == 1:
         return next(iter(networks.values()))
     return torch.nn.ModuleDict({key.rpartition("::")[2]: network for key, network in networks.items()})

@@ -110,9 +110,10 @@ class Cache:
     def keep(
         self, arrays: Arrays, key: str = "", facts: Mapping[str, Any] | None = None
     ) -> Callable[[], Arrays] | None:
-        """Store arrays and return a function that reads them; None if there is no room.
+        """Store a case's arrays, and return a function that reads them; None if there is no room.
 
-        On a state volume, `find(key)` returns the arrays and `facts` after a restart.
+        `facts` are JSON data about the case. If the trainer has a persistent volume, `find(key)` returns the arrays and
+        the facts after a restart.
         """
         nbytes = sum(each.nbytes for each in arrays.values())
         with self._lock:
@@ -139,7 +140,10 @@ class Cache:
         return f"provide {gib} GiB of free space in {self._folder}{limit}"
 
     def find(self, key: str) -> tuple[Callable[[], Arrays], dict[str, Any]] | None:
-        """Return the reader and facts of a case that an earlier process cached, or None. A damaged file is deleted."""
+        """Return a function that reads a case which an earlier process cached, and the case's JSON data.
+
+        The result is None if there is no such case. A damaged file is deleted.
+        """
         if key not in self._sizes:
             return None
         found = open_case(self._path(key))

@@ -32,7 +32,7 @@ _CHUNK_BYTES = 2**22
 
 
 def lasting_folder() -> Path | None:
-    """Return where prepared cases outlast this process; None if they must not."""
+    """Return the folder in which prepared cases survive a restart of the trainer; None if none is configured."""
     folder = os.environ.get(FOLDER)
     return Path(folder) if folder else None
 
@@ -63,7 +63,7 @@ def map_arrays(file: IO[bytes], start: int, length: int, places: Places) -> Arra
 
 
 def write_case(path: Path, arrays: Arrays, facts: Mapping[str, Any]) -> Callable[[], Arrays]:
-    """Write a case's arrays and facts to a file, and return a function that reads the arrays.
+    """Write a case's arrays, and the JSON data `facts`, to a file. Return a function that reads the arrays.
 
     Raises:
         OSError: the disk is full; no file stays.
@@ -82,7 +82,7 @@ def write_case(path: Path, arrays: Arrays, facts: Mapping[str, Any]) -> Callable
 
 
 def open_case(path: Path) -> tuple[Callable[[], Arrays], dict[str, Any]] | None:
-    """Return a function that reads a case's arrays, and the case's facts; None if the file is missing or damaged."""
+    """Return a function that reads a case's arrays, and the JSON data stored with them; None if missing or damaged."""
     try:
         with path.open("rb") as file:
             end = file.seek(-2 * _NUMBER.size, os.SEEK_END)

@@ -39,13 +39,16 @@ class Checkpoint:
             _log.warning("the checkpoint cannot be read, the round starts again: %s", error)
 
     def save(self, **state: Any) -> None:
-        """Add to the state and write it atomically."""
+        """Merge the keyword arguments into the state, and write the checkpoint atomically."""
         self.wait()
         self.state |= state
         self._write(self.state)
 
     def save_in_background(self, **state: Any) -> None:
-        """Add a copy to the state, and write it while training changes the original. Call `wait` in the end."""
+        """Merge a copy of the keyword arguments into the state, and write the checkpoint in a background thread.
+
+        Training may go on meanwhile. Call `wait` at the end of the round.
+        """
         self.wait()
         for name in state:  # so that two copies are never held at once
             self.state.pop(name, None)

@@ -26,7 +26,7 @@ class Description(Frozen):
     thresholds: dict[str, Probability] = Field({}, exclude_if=lambda value: not value)
 
     def plan(self) -> Plan:
-        """Return a plan without rounds that predicts as the original does."""
+        """Return a minimal plan, without training rounds, with which this model predicts as it did in its job."""
         return Plan(
             federation="local",
             job=JobIdentity(name="prediction", namespace="local", uid="prediction"),

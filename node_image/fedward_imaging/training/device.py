@@ -102,7 +102,7 @@ def cpu_has_bfloat16() -> bool:
 
 
 def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool]) -> str | None:
-    """Return the sign that this process was allocated a GPU; None without one.
+    """Return the variable or device file which shows that this process was allocated a GPU; None if nothing does.
 
     Args:
         environment: the environment variables. NVIDIA's device plugin names the GPUs there; "all" comes from an image

@@ -27,7 +27,7 @@ def needs_volumes(plan: Plan) -> bool:
 
 
 def unsuitable_kind(shape: Sequence[int], plan: Plan) -> Kind | None:
-    """Return whether a scan is a "volume" or a "2D image" if the model cannot take that kind; otherwise None."""
+    """Return the scan's kind, "volume" or "2D image", if the model cannot take that kind; None if the scan suits it."""
     if shape[2] > 1:
         return "volume" if len(plan.training.patch) == 2 else None
     return "2D image" if needs_volumes(plan) else None

@@ -31,7 +31,9 @@ _BLOCK_NAMES = {
 
 
 def in_colour(pictures: torch.Tensor) -> torch.Tensor:
-    """Show channels three at a time as red, green and blue; a last single one is grey.
+    """Group channels in threes as RGB pictures.
+
+    An incomplete last group is filled with its mean, so one channel is grey.
 
     (slices, channels, height, width) becomes (slices, groups, 3, height, width).
     """

@@ -12,11 +12,11 @@ from numpy.typing import NDArray
 
 _BRIGHTNESS = 0.449
 _CONTRAST = 0.226
-"""Mean and standard deviation of ImageNet's photographs, to which standardised channels are scaled."""
+"""The standard deviation of ImageNet's photographs, to which standardised channels are scaled."""
 
 
 class Scaling(Protocol):
-    """The fields of a plan's `Normalization` that decide on the range."""
+    """The settings of a channel's normalisation that decide which values map to black and to white."""
 
     @property
     def method(self) -> str: ...
@@ -39,7 +39,7 @@ def grey_range(values: NDArray[np.float32], normalization: Scaling) -> tuple[flo
 
 
 def lacks_eight_bits(values: NDArray[np.float32], normalization: Scaling) -> bool:
-    """Return whether a channel has another range than the 8-bit pictures of its job, and would show nothing."""
+    """Return whether the job expects 8-bit pictures, but this channel lies outside 0 to 255 or only within 0 to 1."""
     if normalization.method != "window" or (normalization.lower, normalization.upper) != (0, 255):
         return False
     lowest, highest = float(values.min()), float(values.max())

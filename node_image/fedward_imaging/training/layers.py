@@ -34,7 +34,10 @@ def trained_parameters(network: torch.nn.Module) -> list[torch.nn.Parameter]:
 
 
 def start_training(network: torch.nn.Module, model: Model) -> None:
-    """Set the network to training, but keep the running statistics that `model.trainable` leaves out."""
+    """Put the network in training mode, except for the normalisation layers that `model.trainable` freezes.
+
+    Those keep their running statistics.
+    """
     network.train()
     learning = {layer for _, layer in _learning_statistics(network, model)}
     for layer in network.modules():

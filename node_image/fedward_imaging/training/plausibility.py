@@ -17,7 +17,10 @@ from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
 _SPACING_RATIO = 4.0
-"""Resampling evens out the usual differences between protocols, which stay below this factor."""
+"""A scan gets a warning if its voxel spacing differs from the model's by more than this factor.
+
+The usual differences between protocols are smaller, and resampling evens them out.
+"""
 _LEAST_SHARE = 0.1
 """The smallest share of a scan's voxels, without the background, that must lie within the intensity window."""
 _LEAST_SPAN = 0.02

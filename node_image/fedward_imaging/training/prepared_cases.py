@@ -69,7 +69,10 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
 
 
 def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int) -> bool:
-    """Return whether a case is known to fail its check, so that it is never prepared. It is read only if that fits."""
+    """Return whether a case is known to fail its check, so that it will never be prepared.
+
+    The case is read to find out only if that takes at most `room` bytes.
+    """
     if folder.has_masks and not case.is_labelled:
         return True
     fits = checking_bytes(size_of(case, channels), len(channels)) <= room
@@ -134,7 +137,7 @@ class PreparedCases(Generic[T]):
             return check_each(folder, check_one, needs, threads)
 
     def _check_case(self, folder: Folder, case: Case, key: str | None, nbytes: int) -> Checked[T]:
-        """Check a case; it has a key if `cacheRate` chooses it."""
+        """Check and prepare a case, or take it from the cache. With a `key` of None, it is not cached."""
         if key and (found := self._cache.find(key)):
             stored, facts = found
             return _recalled(case, facts, self._wrap(CaseReader(stored), stored()))

@@ -48,7 +48,10 @@ def find_weights(weights: PretrainedWeights, *, may_download: bool = True) -> Pa
 
 
 def find_copy(weights: PretrainedWeights, name: str, model: Path | None) -> Path:
-    """Return the file of this name beside a model's weights or in the bundle beside them, or else `find_weights`."""
+    """Return the path of pretrained weights, preferring a copy called `name` beside the `model` file or in its bundle.
+
+    Without such a copy, the published file is looked up or downloaded.
+    """
     copies = (model.with_name(name), model.parent / "bundle/models" / name) if model else ()
     return next(filter(Path.is_file, copies), None) or find_weights(weights)
 

@@ -1,4 +1,4 @@
-"""Release a mean over patients with differential privacy: clip each patient's part, and add noise to their sum."""
+"""Release a mean over patients with differential privacy: clip each patient's array, and add noise to the sum."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fedward_imaging.classification.logistic import Floats
 
 
 class Noise(Protocol):
-    """Makes a sum over patients private."""
+    """The mechanism that adds differential-privacy noise to a sum over patients."""
 
     def noisy_mean(self, total: Floats, bound: float, patients: int, largest_weight: float) -> Floats:
         """Return the mean with noise, given a sum to which no patient adds more than the length `bound`."""

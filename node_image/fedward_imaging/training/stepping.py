@@ -125,7 +125,10 @@ class Stepper:
         return {name: each.state_dict() for name, each in self._stateful.items()}
 
     def restore(self, state: dict[str, Any]) -> None:
-        """Continue from those parts of an earlier `state` that are given."""
+        """Restore a state that `state` returned, to continue the round.
+
+        Entries that it lacks keep their current values.
+        """
         for name in self._stateful.keys() & state.keys():
             if state[name]:  # a card with bfloat16 saves an empty scaler, which one with float16 would refuse
                 self._stateful[name].load_state_dict(state[name])

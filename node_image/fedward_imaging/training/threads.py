@@ -23,7 +23,7 @@ def one_torch_thread() -> Iterator[None]:
 
 
 def thread_with_all_cores() -> ThreadPoolExecutor:
-    """Return a thread in which torch keeps its present number of cores, also during `one_torch_thread`."""
+    """Return a one-thread executor in which torch keeps its current thread count, even within `one_torch_thread`."""
     thread = ThreadPoolExecutor(1)
     thread.submit(torch.get_num_threads).result()  # a thread takes the number over at its first use of torch
     return thread

@@ -1,6 +1,6 @@
-"""Account for every file of a folder: it is a scan, a mask, a table, a declaration, or unused.
+"""List how each file of a data set's folder is read: as a scan, a mask, a table, a declaration, or not at all.
 
-An account names files and columns, so it stays at the site.
+This list is called an account. It names files and columns, so it stays at the site.
 """
 
 from __future__ import annotations
@@ -102,7 +102,10 @@ class Account:
 
 
 def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account:
-    """Account for the files and columns of a data set as a job with `data` reads it. `shown` is the example case."""
+    """List how a job with these `data` settings reads each file and table column of a data set.
+
+    `shown` is the case to present as an example.
+    """
     root = folder.root
     assert root is not None
     files, _ = walk(root)
@@ -166,7 +169,10 @@ def _example(root: Path, case: Case | None) -> dict[str, str]:
 
 
 def _paths(folder: Folder, files: Sequence[Path]) -> dict[str, Any]:
-    """Return the fields of dataset.json that locate the folder's files. A standard layout needs none."""
+    """Return the dataset.json fields, such as "scanPath", that would locate this data set's files.
+
+    A standard layout needs none.
+    """
     assert folder.root is not None
     if folder.has_masks and folder.format != PAIRS_FORMAT:
         return {}

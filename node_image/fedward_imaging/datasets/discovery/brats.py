@@ -68,9 +68,9 @@ def _case(name: str, found: list[tuple[str, Path]]) -> Case:
 
 
 def _with_childrens_labels(folder: Folder) -> Folder:
-    """Switch to the four labels of paediatric BraTS if the cases use them.
+    """Switch the data set to the four labels of paediatric BraTS if its cases use them.
 
-    Paediatric BraTS first had the adults' three labels, and kept its file names when that changed.
+    Early paediatric releases have the three labels of adults under the same file names, so the masks decide.
     """
     children = [case for case in folder.cases if re.match(r"brats[-_]ped", case.name, re.IGNORECASE)]
     if not children:

@@ -21,13 +21,14 @@ UNNAMED_CHANNEL = "image"
 
 @dataclass(frozen=True, slots=True)
 class CaseList:
-    """The cases that a description or a guess yields, before patients, split and legend are settled.
+    """The cases that path patterns, a table or a guess yield, still without final patients, splits and label values.
 
     Attributes:
         source: the names of the files that list the cases, as shown to the user; "" if the cases were guessed.
         unused: the files that are left aside, with the reason.
         tables: the tables that list the cases.
-        telling_columns: the unread columns of these tables whose values differ between the joined masks of one scan.
+        telling_columns: the unused table columns whose values differ between rows that give masks of the same scan.
+            They may name a label or an observer.
     """
 
     cases: tuple[Case, ...]
@@ -113,7 +114,7 @@ def with_mask_files(scan: Case, masks: Sequence[tuple[str, Path]]) -> Case:
 
 
 def mask_files(case: Case) -> list[tuple[str, Path]]:
-    """Return a case's masks as `with_mask_files` takes them."""
+    """Return a case's mask files, each with its label's name, or with "" if it is a label map."""
     volumes = {"": case.label} if case.label else case.masks
     return [(label, path) for label, volume in volumes.items() for path in (volume.path, *volume.further)]
 
@@ -161,7 +162,10 @@ def _images(entry: Entry, channels: Sequence[str], description: Description) -> 
 
 
 def _names(entries: Sequence[Entry]) -> list[str]:
-    """Name each case by its {case} or its file. Equal names get the other values too, or else their folders."""
+    """Return a distinct name for each case: the value of its {case} placeholder, or else its file's name.
+
+    Names that collide are extended by the other placeholders' values, or else by their folders.
+    """
 
     def long_name(entry: Entry) -> str:
         return "_".join(entry.values.values())

@@ -146,7 +146,10 @@ def linking_tables(root: Path, description: Description, files: Sequence[Path]) 
 
 
 def _telling_columns(table: Table, read: Collection[int], joined: Sequence[Sequence[Row]]) -> Iterator[str]:
-    """Yield the unread columns whose values recur, as labels and readers do, and differ between joined rows."""
+    """Yield the names of unused columns that may tell apart several masks of one scan, such as a label or an observer.
+
+    Such a column has few distinct values, and differs within a group of `joined` rows, which share a scan.
+    """
     for column, name in enumerate(table.columns):
         do_values_recur = 2 * len(set(table.values(column))) <= len(table.rows)
         differs = any(len({row.cells[column] for row in rows}) > 1 for rows in joined)

@@ -26,7 +26,9 @@ _Folders = list[str]
 def with_folder_classes(
     root: Path, scans: Sequence[Case], target: str, classes: Sequence[str], description: Description
 ) -> tuple[list[Case], list[str | None]]:
-    """Return the scans with their class, and for each the folder beside its class that may be its patient.
+    """Give each scan the class that its folder is named after.
+
+    Also return for each scan the name of the folder, inside or around its class folder, that may be its patient.
 
     Args:
         root: the data set's folder.
@@ -60,7 +62,7 @@ def with_folder_classes(
 
 
 def _without_outer_folders(paths: Sequence[_Folders], classes: Sequence[str]) -> list[_Folders]:
-    """Remove the one folder of an unpacked archive, and those of folds, parts and splits."""
+    """Remove leading folders that are no classes: an unpacked archive's top folder, and folds, parts and splits."""
     while names := sorted({path[0] for path in paths if path}):
         is_archive = len(names) == 1 and all(len(path) > 1 for path in paths)
         are_splits = len({split_within(name) for name in names} - {None}) == len(names) > 1
@@ -99,9 +101,10 @@ def _are_numbered_patients(names: Collection[str]) -> bool:
 
 
 def _patients(paths: Sequence[_Folders], levels: Sequence[int], *, is_plain: bool) -> list[str | None]:
-    """Return for each scan the folder that may be its patient.
+    """Return for each scan the name of the folder that may be its patient, or None.
 
-    That is the folder inside its class folder, or the one around it if there are many such numbered folders.
+    That is the sub-folder of its class folder. If many numbered folders each contain class folders, those numbered
+    folders are the patients instead. `levels` has the depth of each scan's class folder.
     """
     inside = [path[level + 1] if len(path) > level + 1 else None for path, level in zip(paths, levels, strict=True)]
     around = [path[level - 1] if 0 < level < len(path) else None for path, level in zip(paths, levels, strict=True)]

@@ -55,7 +55,7 @@ FOLDERS_FORMAT = "folders"
 TableReader = Callable[[Candidates, RowIndex, Folder, Wanted, Description], Reading | None]
 
 _FEWEST_IN_UNASKED_FOLDER = 5
-"""The fewest scans per folder, on average, for folders to count as classes when no target is named."""
+"""If the job names no target, folders count as classes only if they hold at least this many scans on average."""
 
 
 def find_classified(root: Path, targets: Wanted | None = None, layout: str = "auto") -> Folder:
@@ -166,7 +166,7 @@ def find_segmented(root: Path, layout: str) -> Folder:
 
 
 def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
-    """Return the cases to classify, if the folder is evidently meant for that.
+    """Return the data set as one for classification although no target was named; None unless it clearly is one.
 
     Args:
         root: the data set's folder.
@@ -199,7 +199,10 @@ def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Fo
 
 
 def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
-    """Return whether one folder holds only masks, and a description pairs them with the scans of another."""
+    """Return whether one of the supposed class folders really holds the masks of the scans in another.
+
+    `refusal` is the error from reading the data set for segmentation. It must offer a way to pair these files.
+    """
     assert folder.root is not None
     cases = [case for case in folder.cases if case.is_labelled]
     masks = {path for kind in mask_kinds(folder.root, [case.files[0] for case in cases]) for path in kind}
@@ -210,7 +213,10 @@ def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
 
 
 def _unread_mask_notices(classified: Folder, refusal: RefusedError) -> tuple[Notice, ...]:
-    """Offer the descriptions for segmenting a folder that was classified only because its masks are unclear."""
+    """Warn that a data set is read for classification only because its masks could not be paired with its scans.
+
+    The warning offers the dataset.json fields with which it would be read for segmentation.
+    """
     if not isinstance(refusal, UndescribedError) or not refusal.has_masks or classified.declared_targets:
         return ()
     message = f"the folder is read for classification, without its masks: {refusal.cause}"
@@ -230,7 +236,11 @@ def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
 
 
 def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
-    """Return the cases to classify if the data set is set up for that, and its masks do not serve the same cases."""
+    """Return the data set as one for classification if that fits better than the guessed `pairs` of scans and masks.
+
+    That needs a table of labels, class folders or declared targets. The result is None without them, or if the masks
+    fit their scans and cover exactly the cases that have a class.
+    """
     description = find_description(root, walk(root)[0])
     if description.labels or description.mask_names or description.lists_cases:
         return None
@@ -249,9 +259,10 @@ def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
 def _find_scans(
     root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
 ) -> tuple[Folder, tuple[str, ...]]:
-    """Return the data set of scans, and its channels before colour pictures are split into channels.
+    """Find the scans of a classification data set, without their classes.
 
-    The data set's test cases count only if a table names them.
+    Also return the channel names from before colour pictures were split into red, green and blue. The test cases that
+    dataset.json lists are used only if a table names them.
     """
     if description.lists_cases:
         found = declared_cases(description, files)
@@ -305,7 +316,10 @@ def _loose_scans(root: Path, description: Description, images: Sequence[Path], t
 
 
 def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Case], tuple[Notice, ...]]:
-    """Spell classes as the job does, or else as most cases do. A class that the job lacks counts as unknown."""
+    """Give each class the spelling that the job lists, or else its commonest spelling, and return warnings too.
+
+    A class that the job does not list is treated as unknown.
+    """
     spellings = {target: _spellings(cases, target, classes) for target, classes in wanted.items()}
     notices: tuple[Notice, ...] = ()
     for target, known in spellings.items():

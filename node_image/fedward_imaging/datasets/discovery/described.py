@@ -25,11 +25,11 @@ _Key = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class _Fit:
-    """How a file fits a pattern.
+    """The ways in which one file's path matches a path pattern of dataset.json.
 
     Attributes:
-        readings: the ways to fill the placeholders, by the values that scans and masks share. Preferred ones come
-            first.
+        readings: the possible values of all placeholders, grouped by the values of those that pair a scan with its
+            mask. Preferred ones come first.
         fixed_length: the number of characters of the file's path that dataset.json spells out.
     """
 
@@ -37,7 +37,10 @@ class _Fit:
     fixed_length: int
 
     def choose(self, wanted: Collection[_Key]) -> tuple[_Key, Sequence[Values]]:
-        """Return the first key that is wanted, or else the first of all, with its readings."""
+        """Return the first match whose pairing values are in `wanted`, or else the first of all.
+
+        The result has these values, and the possible values of all placeholders.
+        """
         key = next((key for key in self.readings if key in wanted), next(iter(self.readings)))
         return key, self.readings[key]
 
@@ -138,7 +141,10 @@ def _fits(paths: Mapping[Path, str], patterns: Sequence[PathPattern], descriptio
 
 
 def _readings(pattern: PathPattern, text: str, description: Description) -> list[Values]:
-    """Return the ways to match a path in which {split} names a split and {channel} a declared channel, if any."""
+    """Return the placeholder values of each valid way in which the path `text` matches a pattern.
+
+    A match is valid if {split} names a split and, where dataset.json lists channels, {channel} names one of them.
+    """
     readings: list[Values] = []
     for values in map(dict, pattern.readings(text)):
         if SPLIT in values:
@@ -153,7 +159,10 @@ def _readings(pattern: PathPattern, text: str, description: Description) -> list
 
 
 def _with_other_zeros(of_masks: Collection[_Key], of_scans: Collection[_Key]) -> dict[_Key, _Key]:
-    """Map the mask 007 to the scan 7, unless leading zeros tell any scans or any masks apart."""
+    """Map the placeholder values of masks to those of scans that differ only in leading zeros, such as 007 to 7.
+
+    The result is empty if two scans, or two masks, differ only in leading zeros.
+    """
 
     def plain(key: _Key) -> _Key:
         return tuple(value.lstrip("0") or "0" if value.isdecimal() else value for value in key)
@@ -167,7 +176,10 @@ def _with_other_zeros(of_masks: Collection[_Key], of_scans: Collection[_Key]) ->
 def _in_same_split(
     entries: list[Entry], mask: Path, paths: Mapping[Path, str], description: Description
 ) -> list[Entry]:
-    """Choose among scans such as testA_1 and testB_1 by the spelling of {split}."""
+    """Narrow a mask's candidate scans to those whose path spells {split} as the mask's path does.
+
+    This tells testA_1 from testB_1. If none does, all candidates are returned.
+    """
 
     def spellings(path: Path, patterns: Sequence[PathPattern]) -> set[str | None]:
         return {values.get(SPLIT) for pattern in patterns for values in pattern.readings(paths[path])}

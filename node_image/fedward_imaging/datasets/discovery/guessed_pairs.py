@@ -1,7 +1,7 @@
-"""Guess which files are scans and masks, and which belong together, in a folder without a description.
+"""Guess which files are scans and masks, and which belong together, if dataset.json has no path patterns.
 
-Words that dataset.json declares outrank conventional names, and those outrank what the files hold. Where two readings
-fit, the guess stops and offers a description of each.
+Words that dataset.json declares outrank conventional names, and those outrank what the files hold. If the files can be
+paired in two ways, an error offers the dataset.json fields for each way.
 """
 
 from __future__ import annotations
@@ -123,7 +123,11 @@ def _first_pairing(root: Path, images: Sequence[Path], description: Description)
 
 
 def _possible_masks(root: Path, images: Sequence[Path]) -> Iterator[set[Path]]:
-    """Yield the files that may be the masks. At first, content decides only about files without a conventional name."""
+    """Yield candidate sets of mask files, the most reliable first.
+
+    The first set trusts conventional names such as masks/, and reads only the other files. The last set is chosen by
+    the content of all files.
+    """
     named = {path for path in images if is_named_mask(root, path)}
     unnamed = {path for path in images if path not in named and not is_named_scan(root, path)}
     if named and not unnamed:
@@ -183,9 +187,10 @@ def _refuse_task_numbers(images: Sequence[Path], pairing: _Pairing | None) -> No
 
 
 def _unrivalled(root: Path, pairing: _Pairing, suggestions: Suggestions) -> _Pairing:
-    """Return the pairing, or raise `UndescribedError` if another one fits the files too.
+    """Return a guessed pairing of scans and masks, or raise `UndescribedError` if another pairing fits the files too.
 
-    Conventionally named scans replace images that are named after the masks.
+    If the paired images are named after their masks, as overlays are, and conventionally named scans fit the masks too,
+    those scans are paired instead.
     """
     description = suggestions.description
     masks = pairing.masks
@@ -213,7 +218,11 @@ def _why_unclear(root: Path, pairing: _Pairing, description: Description) -> str
 
 
 def _modalities(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
-    """Group volumes by the modality in their paths, if most have one and these differ. t1 and t2 alone may be times."""
+    """Group pairs of a volume and its mask by the modality that the volume's path names.
+
+    The result is empty unless most paths name a modality, and these differ. Names that differ only in a number, such as
+    t1 and t2, may be time points and do not count.
+    """
     named = []
     for scan, mask in links:
         if len(scan.image_files) == 1 and ending_of(scan.files[0].name) not in PICTURES:

@@ -168,9 +168,10 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
 
 
 def _of_label_table(folder: Folder, description: Description, files: list[Path]) -> list[Proposal]:
-    """Return what a labels.csv adds to a standard layout: a split if it has none, and patients that join its cases.
+    """Return the patients and splits that a labels.csv adds to a data set in a standard layout.
 
-    Patients that only rename cases are not followed, because the split is drawn by these names.
+    Its split is used only if the data set has none. Its patients are used only if they group cases together: mere new
+    names would change the random split, which depends on the patients' names.
     """
     proposals: list[Proposal] = []
     if has_table(files) or description.tables:

@@ -191,7 +191,10 @@ def _identity(files: _Files, entry: dict[str, Any]) -> str:
 def _check_one_split_each(
     files: _Files, entries: list[tuple[dict[str, Any], str | None]], test: list[dict[str, Any]]
 ) -> None:
-    """Refuse a case that is trained on and held out. Some data sets test on their validation cases."""
+    """Refuse a case that dataset.json lists both for training and for validation or test.
+
+    A case may be listed for both validation and test, as some public data sets do.
+    """
     splits: dict[str, set[str | None]] = defaultdict(set)
     for entry, split in [*entries, *((entry, TEST) for entry in test)]:
         splits[_identity(files, entry)].add(split)

@@ -28,7 +28,7 @@ _MOST_EDGES = 0.3
 _BLACK = 24
 _LEAST_BLACK = 0.01
 _COMMON = 0.04
-"""A word in at least this share of the paths describes a kind of file, and not a case."""
+"""A word that occurs in at least this share of the paths names a kind of file, such as "mask", and not a case."""
 _MOST_KINDS = 256
 _SAMPLE = 24
 _VOTES = 2
@@ -52,7 +52,10 @@ class Content:
 
 
 def mask_kinds(root: Path, images: Sequence[Path]) -> list[list[Path]]:
-    """Return the groups of files, named alike, that hold masks. There are none unless some file has a drawing."""
+    """Return the groups of similarly named files that hold masks, judged by the values of a sample.
+
+    A group of blank images counts as masks only if another group has masks that are not blank.
+    """
     kinds = sorted(kinds_of(root, images), key=len, reverse=True)[:_MOST_KINDS]
     if len(kinds) < 2:
         return []

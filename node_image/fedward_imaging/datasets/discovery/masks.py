@@ -41,7 +41,10 @@ class _Group:
 
 
 def find_masks(description: Description, files: Sequence[Path]) -> Folder | None:
-    """Return the cases that have masks or segments, and those beside them that lack them; None if none has any."""
+    """Find the cases that have a mask file for each label, or 3D Slicer segments; None if no case has either.
+
+    Neighbouring cases without masks are included.
+    """
     groups = _groups(files)
     if not groups:
         return None
@@ -95,7 +98,10 @@ def has_layers(case: Case) -> bool:
 
 
 def check_masks(folder: Folder) -> Folder:
-    """Mark the cases that lack a mask: read as empty, it would teach the model that the organ is background."""
+    """Mark as unusable each case that lacks the mask of a required label, and warn about masks of unknown labels.
+
+    Reading a missing mask as empty would teach the model that the organ is background.
+    """
     held = {label_name(name) for case in folder.cases for name in case.masks}
     if not held:
         return folder

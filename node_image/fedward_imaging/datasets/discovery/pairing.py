@@ -17,9 +17,12 @@ from fedward_imaging.datasets.discovery.mask_content import mask_kinds
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 
 _MARKS_SIDE = 0.1
-"""A word marks the scans, or a set of masks, if at least this share of them has it and the other side lacks it."""
+"""A word marks a file as a scan if at least this share of the scans' paths has it and no mask's path does.
+
+The same holds for masks. Such words, like "image" or "mask", are ignored when files are paired by name.
+"""
 _MARKS_SET = 0.02
-"""A word that no scan has and at least this share of masks has defines a set of masks, such as a second organ's."""
+"""Masks form a separate set, such as those of a second organ, if at least this share has a word that no scan has."""
 
 _Name = tuple[Words, Words]
 """The words of a file's folders, and of its own name."""
@@ -73,7 +76,10 @@ def _count_letters(names: Iterable[Words]) -> Counter[str]:
 
 
 def _sets(masks: dict[Path, _Name], of_scans: set[str]) -> list[list[Path]]:
-    """Group masks by the words that no scan has, since each set may follow its own convention."""
+    """Group the masks by the recurring words in their paths that no scan's path has, such as an organ's name.
+
+    Each group is paired separately, because it may follow its own naming convention.
+    """
     names = {path: folders + stem for path, (folders, stem) in masks.items()}
     fewest = max(3, _MARKS_SET * len(masks))
     marks = {piece for piece, count in _count_letters(names.values()).items() if count >= fewest} - of_scans

@@ -39,7 +39,9 @@ _NO_MASK = (
 
 
 def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> Folder | None:
-    """Return the scans with their masks; None if nothing describes them, and no mask is named after a scan.
+    """Return the scans with their masks.
+
+    The result is None if dataset.json gives neither patterns nor a table, and no mask is named after a scan.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if the description cannot be followed, or if two readings fit.
@@ -68,7 +70,7 @@ def declared_cases(description: Description, files: Sequence[Path]) -> CaseList:
 
 
 def no_case_found(root: Path, description: Description, files: Sequence[Path]) -> RefusedError:
-    """Return the error for a folder in no known layout, with descriptions to paste if it has images."""
+    """Return the error for a folder in no known layout. If it has images, the error suggests dataset.json fields."""
     cause = f"no scan with a matching mask was found among {count_kinds(files)}"
     advice = (
         "give the folder that holds both, as images/CASE.png and masks/CASE.png, or one with a dataset.json. "

@@ -1,7 +1,7 @@
-"""Write the "scanPath" and "maskPath" that give a list of cases, from the paths of their files.
+"""Derive the "scanPath" and "maskPath" patterns of dataset.json from the file paths of known cases.
 
-The paths are compared name by name. What all cases have in common stays text, what a scan shares with its mask becomes
-a placeholder, and the rest a star.
+The paths are compared folder by folder. Text that all cases share stays literal, text that a scan shares with its mask
+becomes a placeholder, and the rest becomes a star.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def checked_patterns(base: Path, cases: Sequence[Case], files: Sequence[Path]) -
 
 
 def _count_derived(found: Sequence[Case], wanted: Sequence[Case]) -> int:
-    """Count the scans whose names add words to that of a wanted scan beside them."""
+    """Count the `found` scans that seem derived from a `wanted` scan beside them, as 1_overlay.png from 1.png."""
     stems = {case.files[0].with_name(stem_of(case.files[0].name)) for case in wanted}
 
     def is_derived(path: Path) -> bool:
@@ -139,7 +139,11 @@ def _columns(base: Path, files: Sequence[tuple[int, Path]]) -> list[_Column]:
 def _variables(
     cases: Mapping[int, Case], kinds: Sequence[Sequence[_Column]], splits: Sequence[str | None], *, spells_affixes: bool
 ) -> dict[str, _Variable]:
-    """Find the folders of patients and classes, and then as many shared parts of the paths as tell the cases apart."""
+    """Choose the placeholders of a path pattern, and return each one's value for every case.
+
+    Folders named after a case's patient or class become {patient} and {class}. Then text that a scan shares with its
+    mask becomes {case}, {group} and so on, until the cases are told apart.
+    """
     variables: dict[str, _Variable] = {}
     for column in (column for column in kinds[0][:-1] if len(column) == len(cases)):
         if all(text == cases[position].patient for position, text in column):
@@ -167,7 +171,10 @@ def _variables(
 
 
 def _varying_parts(column: _Column) -> Iterator[_Column]:
-    """Yield names that differ, with and without the start and the end that they have in common."""
+    """Yield candidate values of a placeholder: the names as they are, and without their common prefix or suffix.
+
+    Nothing is yielded if all names are equal.
+    """
     texts = {text for _, text in column}
     if len(texts) == 1 < len(column):
         return

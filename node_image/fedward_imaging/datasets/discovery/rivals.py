@@ -1,7 +1,7 @@
-"""Find other ways to pair the files of a guessed list of cases. Any such rival makes discovery refuse the guess.
+"""Detect that a guessed pairing of scans and masks is ambiguous, in which case the guess is refused.
 
-The rule looks only at the list and at the files that it leaves out, whatever words their names have. A list has a rival
-if other scans fit its masks, if it joins several masks of a scan, or if its masks are of kinds that its scans are not.
+A pairing is ambiguous if unused images fit its masks too, if it merges several masks of one scan, or if similar scans
+get masks of different kinds, such as final/ and original/.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ _SAMPLE = 3
 def other_scans(
     root: Path, links: Sequence[Link], left_out: Sequence[Path], pair: Callable[[Sequence[Path]], list[Link]]
 ) -> list[list[Link]]:
-    """Return the links of each set of unused images that fits most masks too.
+    """Find groups of unused images that could also be the scans of most masks, and return each group's pairs.
 
     Args:
         root: the data set's folder.
-        links: the scans of the list, with their masks.
-        left_out: the images that are neither scans nor masks of the list.
-        pair: a function that links the given images to the list's masks.
+        links: the guessed pairs of a scan and a mask.
+        left_out: the images that are in none of these pairs.
+        pair: a function that pairs the given images with the same masks.
     """
     if not left_out or are_named_scans(root, links):
         return []
@@ -56,7 +56,11 @@ def other_scans(
 
 
 def other_channels(folder: Folder) -> list[OfferedDescription]:
-    """Return the choices among the images beside each case's masks; none if they are all usual modalities."""
+    """Return the choices to offer if the several images of each case may not all be channels.
+
+    There is one choice for each image alone, and one for all together. There are none if all images are named after
+    usual modalities.
+    """
     drawn = [case for case in folder.cases if case.label or case.masks]
     if not drawn or len(folder.channels) < 2 or all(map(is_modality, folder.channels)):
         return []
@@ -71,7 +75,7 @@ def other_channels(folder: Folder) -> list[OfferedDescription]:
 
 
 def are_named_scans(root: Path, links: Sequence[Link]) -> bool:
-    """Return whether all scans have a conventional name, which outranks any other."""
+    """Return whether all scans of these pairs are named conventionally, such as img.png or images/1.png."""
     return all(is_named_scan(root, scan.files[0]) for scan, _ in links)
 
 
@@ -81,7 +85,10 @@ def are_named_after_masks(root: Path, links: Sequence[Link]) -> bool:
 
 
 def joins_masks(root: Path, masks_by_scan: Sequence[Sequence[Path]]) -> bool:
-    """Return whether scans have several masks, other than a numbered further lesion in a few of them."""
+    """Return whether merging each scan's masks into one would be doubtful.
+
+    It is not doubtful if at most half of the scans have several, and these are numbered like 1_mask and 1_mask_2.
+    """
 
     def are_numbered(masks: Sequence[Path]) -> bool:
         first, *others = sorted((path_words(root, path)[1] for path in masks), key=len)
@@ -92,7 +99,10 @@ def joins_masks(root: Path, masks_by_scan: Sequence[Sequence[Path]]) -> bool:
 
 
 def mixed_masks(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
-    """Group links by the kind of their mask, if scans of one kind have masks of several, as final/ and original/."""
+    """Group scan-mask pairs by their kind of mask, such as final/ and original/, if similar scans get different kinds.
+
+    Otherwise the result is empty.
+    """
     of_all = set.intersection(*(_words(root, mask) for _, mask in links))
     marks = [_marks(root, mask, _words(root, scan.files[0]) | of_all) for scan, mask in links]
     in_names = Counter(name for _, name in marks)
@@ -134,7 +144,10 @@ def _marks(root: Path, path: Path, shared: set[str]) -> tuple[Words, Words]:
 
 
 def _alike(root: Path, images: Sequence[Path], links: Sequence[Link]) -> Iterator[list[Path]]:
-    """Group images by the recurring words that no mask has, and yield the groups that could cover most cases."""
+    """Yield groups of similarly named `images` that are numerous enough to replace most scans of the pairs in `links`.
+
+    Images are grouped by their ending, and by the recurring words in their paths that no mask's path has.
+    """
     of_masks = {word for _, mask in links for word in _words(root, mask)}
     half = len({scan.files[0] for scan, _ in links}) / 2
     words = {path: _words(root, path) - of_masks for path in images}

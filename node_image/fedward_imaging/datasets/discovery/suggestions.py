@@ -42,20 +42,29 @@ _MOST_KINDS = 4
 
 @dataclass(frozen=True, slots=True)
 class Suggestions:
-    """Writes the descriptions for a folder. Each has been tried on its files, unless its meaning says otherwise."""
+    """Builds alternative sets of dataset.json fields, called descriptions, for a folder whose layout is unclear.
+
+    Each description has been tried on the folder's files, unless the text that explains it says otherwise.
+    """
 
     description: Description
     files: Sequence[Path]
 
     def for_links(self, links: Sequence[Link]) -> Iterator[OfferedDescription]:
-        """Yield a description for each kind of scan and of mask, and those that use all kinds together."""
+        """Yield the dataset.json fields to offer for ambiguous scan-mask pairs.
+
+        There is one offer for each kind of scan and of mask, and others that use all kinds together.
+        """
         has_several_scans = len({mask for _, mask in links}) < len(links)
         kinds = self._kinds(links, [(scan.files[0], mask) for scan, mask in links]) if has_several_scans else {}
         choices = list(self.for_scans(kinds) if len(kinds) > 1 else self._for_masks("", links))
         yield from choices or self._to_correct([scan.files[0] for scan, _ in links], [mask for _, mask in links])
 
     def for_scans(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[OfferedDescription]:
-        """Yield a description for each kind of scan, and one with all kinds as channels and the masks of the first."""
+        """Yield the dataset.json fields to offer if several kinds of scans fit the masks.
+
+        There is one offer for each kind alone. Another uses all kinds as channels, with the masks of the first kind.
+        """
         for name, links in islice(kinds.items(), _MOST_KINDS):
             named = [(_with_channel(scan, name), mask) for scan, mask in links]
             yield from self._for_masks(f'only the scans "{name}"', named)
@@ -72,7 +81,7 @@ class Suggestions:
             yield from self._for_masks("all scans as channels", links)
 
     def for_mixed_masks(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[OfferedDescription]:
-        """Yield the descriptions for scans that each have a mask of one of several kinds."""
+        """Yield the dataset.json fields to offer if each scan has one mask, but the masks are of several kinds."""
         for name, own in islice(kinds.items(), _MOST_KINDS):
             yield from self._choice([f'only the masks "{name}"'], {"": own})
         yield from (each for each in self._choice([_LABEL_EACH], kinds) if "missingMasks" in each.fields)
@@ -82,7 +91,7 @@ class Suggestions:
         ]
 
     def for_unpaired(self) -> Iterator[OfferedDescription]:
-        """Yield descriptions for a folder in which no mask was found to be named after a scan."""
+        """Yield the dataset.json fields to offer for a folder in which no mask is named after a scan."""
         base = self.description.folder
         images = image_files(self.files)
         masks = likely_masks(base, images)
@@ -159,7 +168,10 @@ class Suggestions:
             yield "", cases
 
     def _named_after_folders(self, kinds: dict[str, list[Link]]) -> dict[str, list[Link]]:
-        """Shorten 1_haemorrhages_he to haemorrhages, if the words of their folders tell all kinds of masks apart."""
+        """Shorten the name of each kind of mask to the words of its folder, as 1_haemorrhages_he to haemorrhages.
+
+        The names stay as they are if the short ones would not be distinct.
+        """
         plain = {}
         for name, links in kinds.items():
             folders, _ = path_words(self.description.folder, links[0][1])
@@ -178,7 +190,11 @@ class Suggestions:
         yield WRITE_TABLE
 
     def _kinds(self, links: Sequence[Link], pairs: Sequence[tuple[Path, Path]]) -> dict[str, list[Link]]:
-        """Group links by the words that only the first file of each pair has, with the largest group first."""
+        """Group `links` into named kinds of files, the largest kind first.
+
+        `pairs` has two paths for each link. The kind follows from the words that the first path has and the second
+        lacks, or else from the first path's ending.
+        """
         base = self.description.folder
         groups: dict[tuple[Words, str], list[Link]] = defaultdict(list)
         for link, (path, _), words in zip(links, pairs, _own_words(base, pairs), strict=True):
@@ -216,7 +232,10 @@ class Suggestions:
 
 
 def for_tables(tables: Iterable[Mapping[str, Any]]) -> list[OfferedDescription]:
-    """Return a choice for each table that links scans and masks, and one for all if they have the same columns."""
+    """Return a suggestion of dataset.json fields for each table that links scans and masks.
+
+    If the tables have the same columns, one more suggestion uses them all.
+    """
     choices = [OfferedDescription(f"the rows of {fields['caseTable']}", fields) for fields in tables]
     paths = [each.fields["caseTable"] for each in choices]
     together = {json.dumps({**each.fields, "caseTable": paths}) for each in choices}
@@ -235,10 +254,10 @@ def _words(base: Path, path: Path) -> Words:
 
 
 def _own_words(base: Path, pairs: Sequence[tuple[Path, Path]]) -> list[Words]:
-    """Return the words of each pair's first file, without those that name its case.
+    """Return for each pair of paths the words of the first path that do not identify the case.
 
-    A word names the case if the partner has it or its number, and so have the partners of all other paths of that
-    length at that place. So the observer 1 of the case 1 stays.
+    A word or number identifies the case if the second path has it too, and the same is true at that position in all
+    other paths with as many words. So the number of observer 1 is kept even in case 1.
     """
     rows = [
         (_words(base, path), set(chain.from_iterable(map(pieces_of, _words(base, partner))))) for path, partner in pairs

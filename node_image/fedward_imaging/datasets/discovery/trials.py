@@ -1,4 +1,4 @@
-"""Try each offered description on a few of its cases, with the code that reads them for training."""
+"""Test each suggested set of dataset.json fields by reading a few of its cases as training would."""
 
 from __future__ import annotations
 
@@ -18,14 +18,20 @@ Find = Callable[[Mapping[str, Any], Sequence[Path]], Folder]
 
 
 def usable_choices(choices: Iterable[OfferedDescription], find: Find) -> list[OfferedDescription]:
-    """Leave out the descriptions that give no usable case. If none gives one, the files are at fault, and all stay."""
+    """Return the suggested dataset.json fields that yield at least one usable case.
+
+    If none does, the files are at fault and not the suggestions, so all are returned.
+    """
     offered = list(choices)
     usable = [each for choice in offered for each in _tried(choice, find)]
     return usable or [replace(each, meaning=f"{each.meaning}, once the files are corrected") for each in offered]
 
 
 def _tried(choice: OfferedDescription, find: Find) -> Iterator[OfferedDescription]:
-    """Yield a choice if it works, as it is or with its channels on the masks' grid."""
+    """Yield a suggested set of dataset.json fields if one of its sample cases can be read.
+
+    If the files' grids differ, try again with "resampleTo" set to the channel that has the size of the masks.
+    """
     if not choice.sample:
         yield choice
         return

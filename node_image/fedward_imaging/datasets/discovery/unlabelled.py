@@ -65,7 +65,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
 
 
 def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
-    """Let the results of `find_scans` lack channels, unless another image among the inputs may be a misnamed one."""
+    """Allow scans for prediction to lack channels, unless an unused input image may be a misnamed channel."""
     scans = [_as_first_channel(scan) for scan in scans]
     # A file whose name has no channel is taken for a scan with all of them.
     used = {volume.path for scan in scans for volume in scan.images.values() if volume.channel is None}
@@ -77,7 +77,7 @@ def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channel
 
 
 def _as_first_channel(scan: Case) -> Case:
-    """Read a lone CASE_0000 with one volume as the first channel, and not as all of them."""
+    """Treat a lone file CASE_0000 that holds one volume as the scan's first channel, and not as all of its channels."""
     if len(scan.images) < 2 or len(scan.image_files) > 1 or _split_name(scan.image_files[0], ())[1] != 0:
         return scan
     (path,) = scan.image_files
@@ -121,7 +121,10 @@ def named_path(path: Path, channels: Sequence[str]) -> Path:
 
 
 def are_perhaps_frames(cases: Sequence[Case]) -> bool:
-    """Return whether numbered pictures that became channels are more than usual, or not named after their case."""
+    """Return whether numbered pictures that were grouped as the channels of a scan may be frames or slices instead.
+
+    That is suspected if a scan has unusually many of them, or if the files of all cases have the same base name.
+    """
     files = [case.image_files for case in cases if len(case.image_files) > 1]
     names = [_split_name(each[0], ()) for each in files if ending_of(each[0].name) in PICTURES]
     if not names or not all(isinstance(key, int) for _, key in names):

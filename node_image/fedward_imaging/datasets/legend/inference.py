@@ -1,4 +1,4 @@
-"""Infer labels from the shades of all label maps together."""
+"""Infer a data set's labels from the values or colours ("shades") that occur in all of its label maps."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ _WHITE = 255 * GREY
 _PURE_COLOURS = tuple(int.from_bytes(bytes(channels)) for channels in product((0, 255), repeat=3))
 _RECURRING = 0.25
 _FEWEST_RECURRING = 3
-"""Specks of one shade are a small label if at least this many masks, and the share `_RECURRING`, have them."""
+"""A value that covers only a few pixels is still a label if at least this many masks have it.
+
+These masks must also make up the share `_RECURRING` of all masks that are not empty.
+"""
 _FEWEST_OBJECTS = 4
 _MANY_OBJECTS = 8
 _MOST_CLASSES = 128
@@ -49,7 +52,7 @@ class Reading:
 
 
 def infer(summaries: Summaries) -> Reading:
-    """Return a label for each value or colour that was drawn, or one for all if they number objects.
+    """Return one label for each value or colour that the masks use, or a single label if the values number objects.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if most files are no masks.
@@ -110,7 +113,11 @@ def _infer_numbers(masks: Summaries) -> Reading:
 
 
 def _drawn_shades(masks: Summaries, pure: Collection[int]) -> list[int]:
-    """Return the shades that are an area in any mask, or a speck in many; those of most masks first."""
+    """Return the values or colours that were drawn on purpose, those that most masks have first.
+
+    One counts if it covers a real area in any mask, or a few pixels in many masks. One that compression has shifted
+    from a colour in `pure` is replaced by that colour.
+    """
     holders = Counter(shade for each in masks for shade in dict.fromkeys((*each.areas, *each.specks)))
     areas = {shade for each in masks for shade in each.areas}
     labelled = sum(bool(each.drawn) for each in masks)

@@ -119,7 +119,10 @@ def _by_value_lists(
 
 
 def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]]) -> bool:
-    """Return whether the lists describe most masks. They do not if the masks were converted after the export."""
+    """Return whether, in most masks, every value is named in the annotation tool's label list for that mask.
+
+    That fails if the masks were converted after the export.
+    """
     votes = [each.drawn <= lists[sources[path]].keys() for path, each in summaries.items() if each.drawn]
     return 2 * sum(votes) > len(votes)
 
@@ -152,9 +155,10 @@ def _by_lists(
 
 
 def _with_declared_numbers(folder: Folder, paths: Sequence[Path]) -> Folder:
-    """Check colour masks against labels that are declared as numbers.
+    """Handle masks that are drawn in colour although dataset.json declares the labels as numbers.
 
-    A single colour is mapped to a single label. Several get a warning, since numbers do not say which is which.
+    A single colour is mapped to a single label. Several colours get a warning, because the numbers do not say which
+    colour is which label.
     """
     if not any(map(may_have_colours, spread(paths, FEWEST_FILES))):
         return folder

@@ -1,4 +1,4 @@
-"""Read a data set's label maps, and keep of each only which shades it has."""
+"""Read a data set's label maps, and keep of each only which values or colours ("shades") occur in it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ _MOST_CHANGES = 0.7
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The shades of one label map. `areas`, `specks` and `is_blurred` are as in `Census`.
+    """The values or colours ("shades") that occur in one label map.
+
+    `areas` are the shades that were plainly drawn, and `specks` those of only a few pixels. `is_blurred` says whether
+    the mask has soft edges or compression noise.
 
     Attributes:
         is_mask: whether the file has uniform areas, unlike a scan.
@@ -51,7 +54,7 @@ class Summary:
 
     @property
     def drawn(self) -> frozenset[int]:
-        """The shades of all areas and specks, without 0."""
+        """The values or colours that were drawn in the mask, even on a few pixels, without the background 0."""
         return frozenset({*self.areas, *self.specks} - {0})
 
     def in_colour(self) -> Summary:

@@ -1,4 +1,4 @@
-"""Convert a data set's cases into the candidates that opt-outs and cohorts are matched with."""
+"""Convert a data set's cases into `Candidate` records, which are matched against opt-outs and a job's fixed cases."""
 
 from __future__ import annotations
 
@@ -17,14 +17,20 @@ from fedward_protocol.plan import Data
 
 
 def candidate_of(case: Case, patient: str) -> Candidate:
-    """Return the cohort candidate for an unread case, with all names that an opt-out can use."""
+    """Return the record by which an unread case is matched against opt-outs and a job's cohort.
+
+    It has all names of the case and its patient.
+    """
     return Candidate(case.name, patient, "unused", aliases=(case.patient or "", *case.aliases), files=case.files)
 
 
 def checked_candidate(
     checked: Checked[Any], patient: str, split: str, *, is_listed_for_test: bool = False
 ) -> Candidate:
-    """Return the cohort candidate for a checked case, with the split that a new cohort would give it."""
+    """Return the record by which a checked case is matched against a job's cohort.
+
+    It also has the digests of the case's images and labels, and the split that a new job would give it.
+    """
     return replace(
         candidate_of(checked.case, patient),
         part=cast("Part", split or "unused"),
@@ -47,7 +53,10 @@ def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice
 
 
 def check_consent_in_workbooks(folder: Folder) -> None:
-    """Refuse a workbook in use that denies consent. Text tables are checked with the opt-outs, for every program."""
+    """Refuse a data set that uses an Excel table in which a row says that a patient has not consented.
+
+    Text tables, such as CSV, get the same check when the opt-outs are read.
+    """
     for table in folder.tables:
         is_workbook = table.path.suffix.lower() not in TABLES
         if is_workbook and (dissent := dissent_in([(row.line, row.cells) for row in (table.header, *table.rows)])):

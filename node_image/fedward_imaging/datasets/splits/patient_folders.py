@@ -56,7 +56,10 @@ def are_surely_patients(members: Sequence[tuple[Case, str]]) -> bool:
 
 
 def grouping_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
-    """Return each case's folder at the level that groups the scans as patients would; nothing if no level does."""
+    """Return for each case the name of the folder that seems to be its patient.
+
+    The result is empty if no level of folders looks like patients.
+    """
     counts = _patient_counts(root, cases, may_be_named=False)
     # Among the levels of patients and of their studies, the first keeps more together.
     ample = [level for level, count in counts.items() if count >= MANY_PATIENTS]
@@ -65,7 +68,10 @@ def grouping_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
 
 
 def joining_level(root: Path, cases: Sequence[Case], patients: Sequence[str]) -> int | None:
-    """Return a folder depth that looks like patients and would join cases of different `patients`, if any."""
+    """Return a folder depth that looks like one folder per patient, although `patients` splits one of these folders.
+
+    `patients` has the present patient of each case. The result is None if there is no such depth.
+    """
     counts = _patient_counts(root, cases, may_be_named=True)
     paths = [(folders_of(root, case.files[0]), name) for case, name in zip(cases, patients, strict=True) if case.files]
     for level in sorted(counts, key=lambda level: (counts[level] < MANY_PATIENTS, level)):

@@ -80,14 +80,14 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
 
 
 def with_patients(folder: Folder, description: Description) -> Folder:
-    """Set the patients of dataset.json's map and pattern. It is kept for programs that were written against 0.2."""
+    """Give each case the patient that the map or the pattern of dataset.json declares for it."""
     found = zip(folder.cases + folder.test_cases, declared_patients(folder, description), strict=True)
     cases = tuple(replace(case, patient=patient or case.patient) for case, patient in found)
     return replace(folder, cases=cases[: len(folder.cases)], test_cases=cases[len(folder.cases) :])
 
 
 def patient_sources(folder: Folder, data: Data) -> list[str]:
-    """Return where the patients of a data set's cases come from; nothing if they are not declared."""
+    """Return the names of the sources, such as dataset.json, that declare a data set's patients; [] if none does."""
     sources = [folder.sources["patients"]] if "patients" in folder.sources else []
     if data.patient_pattern:
         sources.append("data.patientPattern")
@@ -97,7 +97,10 @@ def patient_sources(folder: Folder, data: Data) -> list[str]:
 
 
 def describe_patients(folder: Folder, data: Data) -> str:
-    """Return `patient_sources` in words. Roboflow's names join a picture's copies, but declare no patient."""
+    """Return in words where a data set's patients come from, such as dataset.json or a table.
+
+    Roboflow's file names keep a picture's augmented copies together, but do not count as declared patients.
+    """
     sources = patient_sources(folder, data)
     if any(not case.patient and _match(_ROBOFLOW, case.name) for case in folder.cases):
         sources.append("Roboflow's names, so each original picture counts as one")
@@ -105,7 +108,7 @@ def describe_patients(folder: Folder, data: Data) -> str:
 
 
 def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[Case]:
-    """Merge the patients of `cases` whose images belong to one patient in `others`."""
+    """Merge patients in `cases` wherever `others`, another listing of the same image files, has them as one patient."""
     earlier = {case.image_files: case.patient for case in others if case.images}
     named = [case for case in cases if case.patient]
     joined = iter(_join([case.patient or "" for case in named], [earlier.get(case.image_files) for case in named]))
@@ -149,7 +152,7 @@ def _counting_classes(cases: Sequence[Case]) -> set[str]:
 
 
 def is_about_folders(notice: Notice) -> bool:
-    """Return whether a warning is that of `shared_folder_notices`."""
+    """Return whether a warning says that cases share a patient-like folder but count as different patients."""
     return notice.message == _SHARED_FOLDER
 
 
@@ -195,7 +198,10 @@ def _match(pattern: str, name: str) -> str | None:
 
 
 def _join(patients: list[str], links: Sequence[str | None]) -> list[str]:
-    """Merge the patients of cases with equal links. The shortest name stays, since a copy's name is longer."""
+    """Return each case's patient after merging the patients of all cases that have the same value in `links`.
+
+    A merged patient keeps the shortest name, because the name of a copied file is usually longer.
+    """
     merged: dict[str, str] = {}
 
     def final(patient: str) -> str:

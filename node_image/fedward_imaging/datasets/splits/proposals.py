@@ -1,4 +1,7 @@
-"""Settle each case's patient and split. Every source proposes values, and only `resolve` chooses among them."""
+"""Decide each case's patient and split when several sources give them, such as folders, tables and dataset.json.
+
+Each source makes a `Proposal`, and `resolve` follows the one with the highest `Rank`.
+"""
 
 from __future__ import annotations
 
@@ -14,17 +17,17 @@ _Key = tuple[str, tuple[Path, ...]]
 
 
 class Topic(StrEnum):
-    """What is proposed. The values are keys of `Folder.sources`."""
+    """Whether a proposal gives the cases' patients or their split. The values are keys of `Folder.sources`."""
 
     PATIENTS = "patients"
     SPLIT = "split"
 
 
 class Rank(IntEnum):
-    """The kinds of sources, the weakest first."""
+    """The kinds of sources that can give a case's patient or split, from the lowest precedence to the highest."""
 
     STUDY = auto()
-    """A table's row that covers several scans, which must at least stay together."""
+    """A table row that covers several scans, which therefore count as one patient's."""
     FOLDER = auto()
     """The names of folders."""
     FOUND_TABLE = auto()
@@ -39,7 +42,10 @@ class Rank(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """The patients or the split that one source gives some cases. A split of None is left to the draw."""
+    """The patients, or the splits, that one source such as a table gives some cases.
+
+    A case whose split is None is assigned at random.
+    """
 
     topic: Topic
     rank: Rank
@@ -48,23 +54,24 @@ class Proposal:
 
 
 def propose(topic: Topic, rank: Rank, source: str, values: Iterable[tuple[Case, str | None]]) -> list[Proposal]:
-    """Return one proposal with these values, or none if there are none."""
+    """Return a list with one proposal that gives these cases these patients or splits; [] without `values`."""
     by_key = {_key(case): value for case, value in values}
     return [Proposal(topic, rank, source, by_key)] if by_key else []
 
 
 def proposals_in(cases: Sequence[Case], rank: Rank, source: str) -> list[Proposal]:
-    """Propose the patients and splits that these cases have."""
+    """Return proposals with the patients and splits that these cases already carry, as coming from `source`."""
     patients = propose(Topic.PATIENTS, rank, source, [(case, case.patient) for case in cases if case.patient])
     return patients + propose(Topic.SPLIT, rank, source, [(case, case.side) for case in cases if case.side])
 
 
 def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
-    """Give each case the patient and the split of the strongest source that has one, and record these sources.
+    """Give each case the patient and the split from the highest-ranking source that has one, and record these sources.
 
-    A table of classes never parts the cases that dataset.json gives one patient. Every name that a source has for a
-    patient stays an alias, by which an opt-out can mean the case. Without validation cases, the training cases are left
-    undecided so that some are drawn for validation, unless a file with a split decides.
+    Cases to which dataset.json gives one patient stay together, even if a table of classes separates them. Every name
+    that any source has for the patient is kept as an alias, so that an opt-out can use it. If no case is proposed for
+    validation, the training cases get no split, so that some are chosen for validation at random. That does not apply
+    to cases that a split file assigns.
     """
     ranked = sorted(proposals, key=lambda each: -each.rank)
     of_patients = [each for each in ranked if each.topic is Topic.PATIENTS]

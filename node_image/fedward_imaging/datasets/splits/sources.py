@@ -20,7 +20,7 @@ from fedward_protocol.reasons import RefusedError
 
 
 def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
-    """Return the patients and splits that the list of cases, dataset.json and the split files propose.
+    """Return the patients and splits that the case list, dataset.json and the split files give, as ranked proposals.
 
     Raises:
         RefusedError: a declaration fits no case, or two contradict each other.
@@ -40,7 +40,9 @@ def declared_proposals(folder: Folder, description: Description) -> list[Proposa
 def settle(
     folder: Folder, description: Description, proposals: Sequence[Proposal], grouping: Sequence[str | None] = ()
 ) -> Folder:
-    """Add what the names of folders propose, resolve all proposals, and warn about folders that are not followed.
+    """Give each case its final patient and split, from `proposals` and from the names of its folders.
+
+    Warn about folders that look like patients or splits but are not used as such.
 
     Args:
         folder: the data set's cases with their labels.
@@ -90,9 +92,10 @@ def _is_described(folder: Folder, description: Description) -> bool:
 def _folder_patients(
     folder: Folder, description: Description, grouping: Sequence[str | None], *, is_given: bool
 ) -> tuple[list[Proposal], tuple[Notice, ...]]:
-    """Propose the folders that are patients, with a warning if only their size suggests it.
+    """Propose the folders that seem to be patients, with a warning if their names do not confirm it.
 
-    Where another source gives patients, the folders serve only as aliases and for the cases that it misses.
+    `is_given` says that another source names patients. Folders are then proposed only if they surely are patients, and
+    serve as aliases and for the cases that this source misses.
     """
     names = grouping if any(grouping) else _named_patients(folder)
     members = [(case, name) for case, name in zip(folder.cases, names, strict=False) if name]

@@ -58,9 +58,10 @@ def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str
 
 
 def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int) -> list[str]:
-    """Divide cases that have been read: as `divide`, with "" for unusable cases and copies, and "test" if asked for.
+    """Return the split of each checked case: "training", "validation", "test", or "" if it is unusable or a duplicate.
 
-    Unusable cases keep their rank, so that a damaged file moves another patient only if a split would be empty.
+    Patients are assigned as in `divide`, and there are test cases only with `data.testFraction`. Unusable cases take
+    part in the assignment, so a damaged file moves another patient only if a split would otherwise be empty.
     """
     entries = _with_test_patients(folder, data)
     # Reading may have joined patients, whose cases have the same images.
@@ -144,7 +145,10 @@ def _hold_out(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_En
 
 
 def _reserve_test(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
-    """Add the data set's own test cases or, without any, move training patients to the test. Validation stays."""
+    """Assign the test split: the data set's own test cases or, without any, a `fraction` of the patients.
+
+    These are taken from the training patients, so that the validation split does not change.
+    """
     used = _patients_in(entries, _Split.TRAINING, _Split.VALIDATION)
     if any(entry.is_declared_test for entry in entries):
         tested = {entry for entry in entries if entry.is_declared_test and entry.patient not in used}
@@ -156,7 +160,10 @@ def _reserve_test(entries: Sequence[_Entry], fraction: float, seed: int) -> list
 
 
 def _splits_of_usable_cases(entries: Sequence[_Entry], checked: Sequence[Checked[Any]]) -> list[_Split]:
-    """Leave out unusable cases and copies. A declared split may list a copy, whose split the kept case then takes."""
+    """Return each case's final split, leaving out unusable cases and duplicates.
+
+    If the data set's own split lists only the duplicate of a case, the case that is kept takes the duplicate's split.
+    """
     by_content = {
         (each.image_digest, each.label_digest): entry.split
         for entry, each in zip(entries, checked, strict=True)

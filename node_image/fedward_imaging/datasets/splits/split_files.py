@@ -66,7 +66,7 @@ def declared_split(folder: Folder, description: Description) -> list[Proposal]:
 
 
 def with_sides(folder: Folder, description: Description) -> Folder:
-    """Set the splits of `declared_split`. It is kept for programs that were written against 0.2."""
+    """Give each case the split that the files beside dataset.json declare for it."""
     own = proposals_in(folder.cases + folder.test_cases, Rank.CASE_LIST, DESCRIPTION)
     declared = declared_split(folder, description)
     folder = resolve(folder, own + declared) if declared else folder
@@ -88,10 +88,12 @@ def _lists_folds(description: Description) -> bool:
 
 
 def listed_splits(folder: Folder, description: Description) -> dict[str, set[str]]:
-    """Return the cases in each list of dataset.json, for a layout that finds its cases without these lists.
+    """Return the case names in each of the training, validation and test lists of dataset.json, by the list's key.
+
+    This serves layouts that find their cases without these lists.
 
     Raises:
-        RefusedError: a list has other entries, except for test scans without labels.
+        RefusedError: a list has an entry that is neither a known case nor a test scan without labels.
     """
     return {key: known for key, (known, _) in _read_lists(folder, description).items() if known}
 

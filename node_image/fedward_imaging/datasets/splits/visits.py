@@ -34,7 +34,7 @@ def suspected_visits(names: Sequence[str]) -> list[str]:
 
 
 def _are_first_visits(names: Sequence[str]) -> bool:
-    """Return whether all names end with one visit's number after a patient's code, as CENTRE01_201_1 does."""
+    """Return whether all names end in a patient's code and the same visit number, as C1_201_1 and C1_202_1 do."""
     endings = [re.search(r"[-_.]([A-Za-z\d]{1,5})[-_.](\d{1,2})$", name) for name in names]
     if not all(endings) or len({ending[2] for ending in endings if ending}) != 1:
         return False

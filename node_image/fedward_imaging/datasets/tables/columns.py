@@ -47,7 +47,9 @@ def columns_with(table: Table, role: re.Pattern[str]) -> list[int]:
 
 
 def only_column(table: Table, found: Sequence[int], what: str) -> int | None:
-    """Return the one column among those found, if there is any.
+    """Return the single column among the positions `found`, or None if there is none.
+
+    Columns with identical cells count as one. `what` names their content in the error.
 
     Raises:
         RefusedError: several of the columns differ in their cells.

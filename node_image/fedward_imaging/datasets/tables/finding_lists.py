@@ -30,7 +30,7 @@ def findings_in(table: Table, column: int) -> list[str]:
 
 
 def listed_targets(table: Table, wanted: Wanted) -> dict[str, int]:
-    """Return the column that lists each target for which the table has no column of its own."""
+    """Return, for each target without a column of its own, the column whose cells list it, as in Effusion|Mass."""
     lacking = [target for target in wanted if not columns.has_column(table, target)]
     if not lacking:
         return {}

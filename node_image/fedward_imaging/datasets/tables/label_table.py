@@ -55,7 +55,7 @@ class Layout:
     """The positions of a table's columns.
 
     Attributes:
-        is_loose: the names of the scans only begin with the cells of `case`, or hold their numbers.
+        is_loose: a cell in the column `case` need only match the start of a scan's name, or the number in that name.
     """
 
     case: int
@@ -158,7 +158,7 @@ class _CaseColumns:
         return all(map(frozenset.issubset, self.found(column), self.found(self.patient)))
 
     def _of_other_scans(self, files: Sequence[int]) -> list[int]:
-        """Return the columns of files that name different scans, as those of the left and the right eye do."""
+        """Return those of the columns `files` that name mostly different scans, such as one for each eye."""
         chosen: dict[int, frozenset[int]] = {}
         for column in files:
             scans = frozenset().union(*set(self.found(column)))
@@ -226,7 +226,10 @@ def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> froz
 
 
 def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], description: Description) -> Case:
-    """Return a scan with its rows' values. The rows may repeat and complete each other."""
+    """Return a scan with the classes, patient and split from its table rows.
+
+    Several rows may repeat or complete each other, but a contradiction is an error.
+    """
     if not rows:
         return scan
 

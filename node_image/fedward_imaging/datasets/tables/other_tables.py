@@ -32,7 +32,9 @@ _LONGEST_LIST = 1 << 20
 
 
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
-    """Propose the patients and splits of the first table that names most scans. Any other may serve another purpose.
+    """Read patients and splits for a segmentation data set from the first table that names most of its scans.
+
+    Other tables are not used, because they may serve another purpose.
 
     Returns:
         The folder with that table and the warnings about others, and the proposals.
@@ -69,7 +71,9 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
 def read_beside_classes(
     folder: Folder, candidates: Candidates, wanted: Wanted, description: Description
 ) -> tuple[Folder, list[Proposal]]:
-    """Propose patients and splits from the columns that dataset.json names, and warn of those that it does not.
+    """Read patients and splits for a classification data set from tables other than its table of classes.
+
+    Only columns that dataset.json names are used. Other columns that look like patients or splits get a warning.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
@@ -105,14 +109,20 @@ def read_beside_classes(
 
 
 def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
-    """Warn if an unusable table names scans and has the patients or splits that the cases lack."""
+    """Add a warning if an unusable table names scans, and has patients or splits that the cases lack.
+
+    `refused` says why the table cannot be used.
+    """
     if isinstance(refused, NoScanNamedError) or not any(index.find(cell) for row in table.rows for cell in row.cells):
         return folder
     return with_lost_columns(folder, table.columns, refused)
 
 
 def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
-    """Warn if the columns of a faulty table have the patients or splits that the cases lack."""
+    """Add a warning if a table that failed with `refused` has a patient or split column that the cases would need.
+
+    `names` are the table's column names.
+    """
 
     def has(role: re.Pattern[str]) -> bool:
         return any(columns.has_role(name, role) for name in names)
@@ -186,7 +196,10 @@ def _declared_columns(folder: Folder, reading: Reading, description: Description
 
 
 def _warn(folder: Folder, reading: Reading) -> Folder:
-    """Add the warnings about a table's patients and splits, unless the cases have these or such a warning already."""
+    """Add warnings that a table's patient or split column is not used.
+
+    A warning is skipped if the cases already have patients or splits, or if the data set already has that warning.
+    """
     rows = [row for row, case in zip(reading.cases, folder.cases, strict=True) if row.lines and case.classes]
     found = {each.code: each for each in reading.notices} if rows else {}
     patients = [row.patient for row in rows if row.patient]

@@ -42,7 +42,10 @@ class RowIndex:
         return self._found[key]
 
     def is_study(self, cell: str) -> bool:
-        """Return whether a cell that fits several scans names one group of them, and no file in several folders."""
+        """Return whether a cell that matches several scans names one group, such as a study's folder.
+
+        The alternative is an ambiguous file name that occurs in several folders.
+        """
         found = self._names.find(cell)
         if not found:
             return True

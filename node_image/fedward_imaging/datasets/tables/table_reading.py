@@ -130,7 +130,7 @@ def read_rows(
 
 
 def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
-    """Return the name of the column that lists each target which has no column of its own."""
+    """Return the name of the column that lists each target which is a finding in cells such as Effusion|Mass."""
     return {name: table.columns[column] for table in tables for name, column in listed_targets(table, wanted).items()}
 
 
@@ -171,7 +171,10 @@ def _check_columns(table: Table, wanted: Wanted) -> None:
 
 
 def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Description) -> None:
-    """Refuse a target if dataset.json has "targets" that include neither it nor the column that lists it."""
+    """Refuse a job's target that the hospital has not listed under "targets" in dataset.json, if that field exists.
+
+    A finding is also allowed if its column is listed; `lists` has that column's name for each finding.
+    """
     declared = set(map(class_name, description.targets))
     for target in wanted:
         if declared and declared.isdisjoint({class_name(target), class_name(lists.get(target, target))}):

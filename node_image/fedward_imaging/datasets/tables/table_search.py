@@ -79,10 +79,12 @@ def table_split(root: Path, path: Path) -> str | None:
 
 
 def one_reading(root: Path, tables: Sequence[Table], targets: Sequence[str], description: Description) -> list[Table]:
-    """Return the tables to read among several that fit: one, or one for each split.
+    """Choose which of several tables of labels to read: the only one, or all if each is named after another split.
+
+    A table with a single class throughout, such as a challenge's submission form, is passed over.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if they compete.
+        RefusedError: DATASET_FORMAT_UNKNOWN if several tables remain and dataset.json must choose.
     """
     # A form for handing in predictions has one class throughout.
     tables = [table for table in tables if _has_several_classes(table, targets)] or tables
@@ -110,7 +112,7 @@ def declared_tables(files: Sequence[Path], description: Description, tables: Seq
 
 
 def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
-    """Return the topmost labels.csv, or one for each split. A workbook counts only without any."""
+    """Return the topmost labels.csv, or one for each split. A workbook of that name is used only if there is no CSV."""
     paths = [] if description.class_folders else list(filter(is_named_labels, files))
     texts = [path for path in paths if path.suffix.lower() in (".csv", ".tsv", ".txt")]
     readable = texts or [path for path in paths if path.suffix.lower() in READABLE_ENDINGS]

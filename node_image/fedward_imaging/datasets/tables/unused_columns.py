@@ -24,7 +24,7 @@ _LARGEST_GROUP = 30
 """The largest mean number of cases per value in a column of patients. Larger groups are categories, like scanners."""
 _OF_ONE_CLASS = 0.9
 _CHANCE = 1e-3
-"""The groups of a column have one class each by chance with at most this probability."""
+"""The significance level for the finding that rows with the same value in a column also have the same class."""
 _CODE = re.compile(r"[^\W\d_]+[\W_]?\d{2,}[\w.-]*")
 _MOSTLY = 0.9
 _MANY_BLANKS = 0.1

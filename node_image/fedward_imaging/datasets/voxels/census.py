@@ -1,4 +1,4 @@
-"""Tell the shades that were drawn in one mask from those that resizing, compression or a slip has left."""
+"""Tell the values or colours ("shades") that were drawn in a mask from artefacts of resizing, compression or slips."""
 
 from __future__ import annotations
 
@@ -12,23 +12,32 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.voxels.shades import FEW_PIXELS, NEAR, count_values, distance, is_almost_black_and_white
 
 VISIBLE = 64
-"""A picture that reaches this brightness is made to be looked at. In a darker one, the values number the labels."""
+"""A mask that reaches this brightness encodes labels as visible greys or colours. In a darker one they are numbers."""
 SMALL_SHARE = 0.1
-"""The largest share of the drawn pixels that can be stray."""
+"""Stray pixels, whose value belongs to no label, may make up at most this share of a mask's foreground."""
 
 _FEW_PAINTED_PIXELS = 256
-"""The most pixels of a speck in a painted mask. Painting programs leave more stray pixels than annotation tools."""
+"""In a mask of visible greys or colours, a value on at most this many pixels can be an accident.
+
+Painting programs leave more stray pixels than annotation tools do.
+"""
 _SOLID = 0.25
-"""A shade is solid if this share of its pixels is the corner of a uniform 2 × 2 square, unlike edges and noise."""
+"""A mask's value forms a solid area if this share of its pixels is the corner of a uniform 2 × 2 square.
+
+The values of soft edges and noise do not.
+"""
 _MOST_IN_LINES = 0.95
-"""If two shades have more than this share of the pixels outside solid areas, they are drawn lines, not soft edges."""
+"""If two values make up more than this share of the pixels outside solid areas, these pixels are drawn lines.
+
+Soft edges would spread over many values.
+"""
 _MANY_SHADES = 16
 _DOMINANT = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class Census:
-    """The shades of a mask. One that is neither an area nor a speck is noise.
+    """The values or colours ("shades") of one mask, sorted into drawn areas, small specks and the remaining noise.
 
     Attributes:
         counts: the number of pixels of each shade, the commonest first.
@@ -46,12 +55,12 @@ class Census:
 
     @property
     def drawn(self) -> int:
-        """The number of pixels that do not have the commonest shade."""
+        """The number of pixels that do not have the mask's commonest value or colour."""
         return _drawn(self.counts)
 
 
 def take_census(shades: NDArray[Any], *, is_raster: bool, is_lossy: bool, known: Collection[int] = ()) -> Census:
-    """Classify the shades of a mask as areas, specks or noise.
+    """Sort the values or colours ("shades") of a mask into drawn areas, small specks and noise.
 
     Args:
         shades: the mask (X, Y, Z), as `numbers_of` or `colours_of` returns it.
@@ -80,12 +89,15 @@ def take_census(shades: NDArray[Any], *, is_raster: bool, is_lossy: bool, known:
 
 
 def is_near(shade: int, others: Collection[int]) -> bool:
-    """Return whether compression could have made a shade out of one of the others."""
+    """Return whether a value or colour is so close to one of `others` that compression could explain the difference."""
     return bool((distance(list(others), shade) < NEAR).any())
 
 
 def without_near(shades: Iterable[int], kept: Iterable[int] = ()) -> list[int]:
-    """Return `kept`, and each of the shades that is not near an earlier one."""
+    """Return `kept`, followed by those `shades` that differ from all earlier ones by more than compression could.
+
+    Shades are the grey values or colours of a mask.
+    """
     distinct = list(kept)
     for shade in shades:
         if not is_near(shade, distinct):
@@ -111,7 +123,10 @@ def _solid_shades(shades: NDArray[Any], counts: Mapping[int, int]) -> list[int]:
 
 
 def _plateaus(shades: NDArray[Any], counts: Mapping[int, int]) -> dict[int, int]:
-    """Return the sizes of nearly uniform areas, by their commonest shade; none for a scan's gradients."""
+    """Return the pixel count of each nearly uniform area of a mask, by the area's commonest value or colour.
+
+    The result is empty if two areas have similar values, as in the gradients of a scan.
+    """
     corner = shades[:-2, :-2]
     is_even = (distance(corner, shades[2:, :-2]) < NEAR) & (distance(corner, shades[:-2, 2:]) < NEAR)
     evens = count_values(corner[is_even])
@@ -130,7 +145,10 @@ def _plateaus(shades: NDArray[Any], counts: Mapping[int, int]) -> dict[int, int]
 
 
 def _dominant_greys(solid: Iterable[int], counts: Mapping[int, int]) -> list[int]:
-    """Return the greys that stand out between black and white. Enlarging makes those of a soft edge solid too."""
+    """Return those of the `solid` grey values that make up a large share of all pixels between black and white.
+
+    Being solid is not enough, because enlarging a mask also turns the greys of a soft edge into solid areas.
+    """
     greys = {shade: count for shade, count in counts.items() if NEAR <= shade <= 255 - 2 * NEAR}
     total = sum(greys.values())
     return [shade for shade in solid if greys.get(shade, 0) > _DOMINANT * total]

@@ -81,7 +81,7 @@ def check_each(
 
 
 def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
-    """Mark the 2D images or the volumes as unusable, whichever are fewer: a job for the others skips them."""
+    """If the cases mix 2D images and volumes, mark those of the rarer kind as unusable."""
     kinds = [each.is_flat for each in found if each.is_usable]
     is_flat = 2 * sum(kinds) > len(kinds)
     odd = "a volume among 2D images" if is_flat else "a 2D image among volumes"
@@ -152,7 +152,10 @@ def _mark_copies(found: list[Checked[T]]) -> list[Checked[T]]:
 
 
 def _meant_values(found: Sequence[Checked[T]]) -> list[frozenset[int]]:
-    """Return the values of each label map. A stray number that most of them have is a small label, and no slip."""
+    """Return the label values of each label map that could be read.
+
+    A value that was removed as a few stray pixels is added back if most maps have it, because it is then a small label.
+    """
     read = [(each.values, each.strays.numbers) for each in found if each.values is not None]
     holders = Counter(number for _, numbers in read for number in numbers)
     recurring = {number for number, count in holders.items() if 2 * count > len(read)}
@@ -160,9 +163,10 @@ def _meant_values(found: Sequence[Checked[T]]) -> list[frozenset[int]]:
 
 
 def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]]) -> RefusedError | None:
-    """Return why the label maps as a whole do not match the format's labels.
+    """Return the error if the label maps as a whole contradict the data set's `known` label values; otherwise None.
 
-    An unknown label costs its case. A wrong convention would train an empty or wrong class without any other sign.
+    `found` has the values of each map. An unknown value in a few maps only makes those cases unusable. A wrong
+    convention throughout would silently train an empty or wrong class.
     """
     strange = [values - known for values in found if values - known]
     present = frozenset().union(*found)

@@ -22,7 +22,10 @@ def colour_index(channel: str) -> int | None:
 
 
 def with_colours(folder: Folder) -> Folder:
-    """Add the colours to each case, and make them the data set's channels if most pictures are in colour."""
+    """Add red, green and blue channels to each case of a data set of single pictures.
+
+    If most pictures are in colour, these three become the data set's channels.
+    """
     paths = [volume.path for case in folder.cases for volume in case.images.values()]
     if len(folder.channels) != 1 or not paths or any(ending_of(path.name) not in PICTURES for path in paths):
         return folder

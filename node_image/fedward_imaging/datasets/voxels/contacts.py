@@ -25,7 +25,10 @@ def have_overlap(scan: Scan, names: Collection[str]) -> bool:
 
 
 def without_contacts(scan: Scan, names: Iterable[str]) -> Labels:
-    """Return a scan's legend, in which the voxels where some of these labels touch belong only to the smallest."""
+    """Return a scan's values by label, with the voxels that two touching labels share given only to the smaller label.
+
+    Only the labels in `names` are compared. Labels that overlap substantially keep their shared voxels.
+    """
     chosen = {name: scan.legend[name] for name in sorted(names) if name in scan.legend}
     if not share_values(chosen):
         return scan.legend

@@ -1,4 +1,4 @@
-"""Turn the shades in a case's mask files into the values of the data set's labels."""
+"""Convert the values or colours that a case's mask files store into the values of the data set's labels."""
 
 from __future__ import annotations
 
@@ -51,19 +51,22 @@ class Decoder:
 
     @property
     def strays(self) -> Strays:
-        """The pixels that had the shade of no label, in all files so far."""
+        """The pixels whose value or colour belonged to no label, in all files read so far."""
         commonest = tuple(shade for shade, _ in self._stray_pixels.most_common(_NAMED_SHADES))
         return Strays(self._stray_pixels.total(), commonest, tuple(sorted(self._stray_numbers)))
 
     def read(self, volume: Volume) -> ImageFile:
-        """Read a file. A palette gives indices, unless the legend has colours."""
+        """Read a mask file. A palette picture gives its indices, unless the labels are declared as colours."""
         if volume.legend.colours:
             return read_file(volume.path)
         stored = {*(self._known or (0, 1)), volume.background, *(WHITES if self._is_binary else ())}
         return read_file(volume.path, stored)
 
     def decode(self, file: ImageFile, volume: Volume) -> NDArray[Any]:
-        """Return a file's values (X, Y, Z) with the background as 0, together with those of its further masks."""
+        """Return a mask file's label values (X, Y, Z), with 0 as the background.
+
+        Further masks of the same label, such as that of a second lesion, are merged in.
+        """
         values = self._values(file, volume)
         for path in volume.further:
             further = replace(volume, path=path, further=())
@@ -103,7 +106,11 @@ class Decoder:
         return values
 
     def _cleaned(self, values: NDArray[Any], known: Set[int], file: ImageFile, volume: Volume) -> NDArray[Any]:
-        """Remove stray values. A map with a foreign value stays as it is, to be judged together with the others."""
+        """Replace stray pixels, whose value is not in `known`, by the values around them.
+
+        A map in which an unknown value covers a real area is returned unchanged, so that the later check of all label
+        maps can report it.
+        """
         present = distinct_values(values)
         may_be_white = self._is_binary and file.is_raster
         if len(known) == 1 or present <= known or (may_be_white and is_black_and_white(present)):
@@ -148,12 +155,12 @@ class Decoder:
 
 
 def is_black_and_white(present: Set[int]) -> bool:
-    """Return whether a picture with these values has 1, 8 or 16 bits, and no grey."""
+    """Return whether a picture's values are only black and white, at a depth of 1, 8 or 16 bits."""
     return present - {0} <= WHITES or present <= {0, 1}
 
 
 def _shade_of_only_label(census: Census, declared: int) -> int:
-    """Return the shade that shows a mask's only label, which may be white whatever its declared value."""
+    """Return the stored value that shows a mask's only label. It may be white although another value is `declared`."""
     usual = 255 if census.is_painted and declared < VISIBLE else declared
     if census.is_blurred:
         return usual

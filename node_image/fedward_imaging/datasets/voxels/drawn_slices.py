@@ -19,7 +19,10 @@ from numpy.typing import NDArray
 from fedward_imaging.slice_gaps import drawing_axis, show_one_structure, slices_with
 
 _FAR_APART = 4
-"""Drawn slices show separate structures if they are over so many usual distances apart, and do not overlap."""
+"""Two drawn slices show separate structures if their masks do not overlap and they lie far apart.
+
+Far apart is more than this multiple of the median distance between drawn slices.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +73,7 @@ def find_drawn_slices(mask: NDArray[np.bool_], spacing: Sequence[float]) -> Draw
 
 
 def _structures(slices: NDArray[np.bool_], drawn: list[int]) -> list[list[int]]:
-    """Divide the drawn slices where a gap lies between two lesions, and not within one."""
+    """Group the indices of the drawn slices by structure, with a new group after each gap between two lesions."""
     structures = [drawn[:1]]
     far = _FAR_APART * np.median(np.diff(drawn)) if len(drawn) > 1 else 0
     for lower, upper in pairwise(drawn):
@@ -81,9 +84,9 @@ def _structures(slices: NDArray[np.bool_], drawn: list[int]) -> list[list[int]]:
 
 
 def _margin_without_gaps(slices: NDArray[np.bool_], end: int, spacing: Sequence[float], axis: int) -> int:
-    """Return how many slices from a structure's end the background begins.
+    """Return how many slices beyond a structure's last drawn slice, `end`, the known background begins.
 
-    A structure that has tapered off ends there. Any other may go on for as far as it is wide.
+    If the structure has tapered off there, that is the next slice. Otherwise it may go on for as far as it is wide.
     """
     areas = slices.sum(axis=(1, 2)) * math.prod(spacing) / spacing[axis]
     if 2 * areas[end] <= areas.max():

@@ -29,4 +29,4 @@ FINDINGS = {
         'Check the names of the segments. If they are right, set "missingMasks": "empty" in dataset.json.',
     ),
 }
-"""Message and remedy of what reading one case can find."""
+"""The message and the remedy of each warning that reading a case can give, by the warning's code."""

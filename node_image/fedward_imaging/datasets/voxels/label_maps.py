@@ -73,7 +73,10 @@ def read_label_map(case: Case, labels: Labels, undrawn: tuple[str, ...] = ()) ->
 
 
 def _is_named(file: ImageFile, labels: Labels) -> bool:
-    """Return whether segments are matched by name. With only default names such as Segment 1, their values count."""
+    """Return whether a file's 3D Slicer segments are matched to labels by name.
+
+    If all have default names such as Segment 1, they are matched by value instead.
+    """
     known = set(map(label_name, labels))
     names = [label_name(segment.name) for segment in file.segments]
     return any(name in known or not re.fullmatch(r"(segment|label)? ?\d+", name) for name in names)

@@ -199,7 +199,10 @@ def _read_channels(
 
 
 def _grid_channel(case: Case, channels: Sequence[str]) -> str:
-    """Return the declared channel if it is read, else the first one that the case has, or "" if it has none."""
+    """Return the channel whose grid the case is read on: that of "resampleTo" if it is among `channels`.
+
+    Otherwise it is the first of `channels` that the case has, or "" if it has none.
+    """
     names = (channel if channel in case.images else plain_channel(channel) for channel in channels)
     present = [name for name in names if name in case.images]
     return case.grid_channel if case.grid_channel in present else next(iter(present), "")
@@ -208,7 +211,10 @@ def _grid_channel(case: Case, channels: Sequence[str]) -> str:
 def _aligned_channel(
     file: ImageFile, reference: ImageFile, case: Case, names: tuple[str, str], findings: set[NoticeCode]
 ) -> NDArray[Any]:
-    """Return a channel on the axes of another one's file. `names` are those of the two channels."""
+    """Return a channel's voxels on the grid of `reference`, resampled only if the data set declares "resampleTo".
+
+    `names` has the channel names of `file` and of `reference`.
+    """
     name, _ = names
     try:
         aligned = replace(file, values=align(file, reference, names, findings))

@@ -1,4 +1,4 @@
-"""The values of a mask as it is stored: whole numbers, or colours as 0xRRGGBB. Both are called shades."""
+"""Read the values of a mask as it is stored: whole numbers, or colours as 0xRRGGBB. The code calls both shades."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ WHITES = frozenset({255, 65535})
 GREY = 0x010101
 """Multiplying a grey value by this gives its colour as 0xRRGGBB."""
 NEAR = 24
-"""Compression moves a shade by less than this."""
+"""Lossy compression changes a grey value, or each of red, green and blue, by less than this."""
 FEW_PIXELS = 16
 """The most pixels that an accidental stroke of the pen has."""
 
@@ -24,7 +24,7 @@ _TOLERANCE = 1e-3
 _CHUNK_VOXELS = 1 << 20
 _MOST_PIXELS = 1 << 26
 _MOST_EXACT_VALUES = 4
-"""A picture with at most this many values was saved without loss, so each may be a label."""
+"""A picture with at most this many distinct values was saved without loss, so each value may be a label."""
 
 
 def is_lossy(volume: Volume) -> bool:

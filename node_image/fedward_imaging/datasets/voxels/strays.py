@@ -1,4 +1,4 @@
-"""Give the pixels of soft edges, and stray ones, the shade of a label or of the background."""
+"""Replace the soft edges and stray pixels of a mask by the value or colour of a label or of the background."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from fedward_imaging.datasets.voxels.census import SMALL_SHARE, Census, is_near
 from fedward_imaging.datasets.voxels.shades import FEW_PIXELS, NEAR, distance
 
 _CORE = (3, 3, 1)
-"""The size of the window that a shade must fill to count as drawn there."""
+"""A value counts as drawn at a place, and not as part of a soft edge, if it fills a window of this size."""
 _REACH = (9, 9, 1)
-"""The size of the window around a pixel of a soft edge that holds the shades which the pixel is mixed from."""
+"""A pixel of a soft edge is taken to be a mix of the values that are drawn within a window of this size."""
 _FAR = 256
 
 
 def foreign_shades(census: Census, known: Set[int]) -> list[int]:
-    """Return the shades that are not known, and have too many pixels to be stray."""
+    """Return a mask's values or colours that belong to no `known` label, and cover too many pixels to be accidents."""
     if census.is_blurred:
         unknown = [shade for shade in census.counts if shade not in known]
         return [shade for shade in census.areas if not is_near(shade, known)] if _is_mostly(census, known) else unknown
@@ -31,23 +31,26 @@ def foreign_shades(census: Census, known: Set[int]) -> list[int]:
 
 
 def without_strays(shades: NDArray[Any], census: Census, known: Set[int]) -> NDArray[Any]:
-    """Replace the stray pixels of a mask (X, Y, Z) by known shades. The mask must have no `foreign_shades`."""
+    """Replace the stray pixels of a mask (X, Y, Z) by `known` values or colours.
+
+    The caller must first check with `foreign_shades` that no unknown value covers a real area.
+    """
     if census.is_blurred:
         return _sharpened(shades, sorted(known))
     return _filled_from_neighbours(shades, [shade for shade in census.counts if shade not in known], min(known))
 
 
 def _is_mostly(census: Census, known: Set[int]) -> bool:
-    """Return whether most pixels are near a known shade, unlike those of a scan or an overlay."""
+    """Return whether most pixels are close to a `known` value or colour, unlike those of a scan or an overlay."""
     counts = np.array(list(census.counts.values()))
     is_explained = np.any([distance(list(census.counts), shade) < NEAR for shade in known], axis=0)
     return bool(2 * counts[is_explained].sum() > counts.sum())
 
 
 def _sharpened(shades: NDArray[Any], known: list[int]) -> NDArray[Any]:
-    """Give each pixel the closest known shade.
+    """Give each pixel of a blurred mask the closest `known` value or colour.
 
-    Where areas meet, only their shades count, or white on black would get a grey rim.
+    Where areas meet, only their values are candidates. Otherwise a white area on black would get a rim of a grey label.
     """
     from scipy import ndimage  # slow to load, and few data sets need it
 
@@ -65,7 +68,10 @@ def _sharpened(shades: NDArray[Any], known: list[int]) -> NDArray[Any]:
 
 
 def _filled_from_neighbours(shades: NDArray[Any], strays: list[int], fallback: int) -> NDArray[Any]:
-    """Give each stray pixel the closest shade among its neighbours, from the rim of a speck inwards."""
+    """Give each pixel whose value is in `strays` the most similar value among its neighbours.
+
+    A patch of such pixels is filled from its rim inwards.
+    """
     filled = shades.copy(order="K")
     places = np.concatenate([np.argwhere(shades == shade) for shade in strays])
     steps = [sign * step for sign, step in product((1, -1), np.eye(3, dtype=int))]

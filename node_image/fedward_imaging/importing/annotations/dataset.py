@@ -74,7 +74,10 @@ def remove_withdrawn(
 
 
 def _with_patients_of(path: Path, folder: Path, cases: Sequence[Case]) -> list[Case]:
-    """Return the cases with the patients that a table gives them. Cases that had one patient stay together."""
+    """Return the cases with the patients that the table at `path` gives them.
+
+    Cases that had one patient stay together.
+    """
     index = RowIndex(folder, [replace(case, patient=None) for case in cases])
     try:
         table = read_label_table(path, [])
@@ -103,9 +106,10 @@ def _unknown_patients(table: Path, cause: str) -> CannotImportError:
 
 
 def declare_pairs(folder: Path, cases: Sequence[Case]) -> dict[str, str]:
-    """Return the fields of dataset.json that give these cases, and write the table that they may name.
+    """Return the dataset.json fields that pair these pictures with their masks, and write a table of cases if needed.
 
-    Sub-folders stay undeclared if their pairs are guessed rightly, so that the check asks which are patients.
+    If the pictures lie in sub-folders and would be paired correctly without any field, none is returned. `data check`
+    then asks which folders are patients.
     """
     if all(len(folders_of(folder, case.files[0])) == 1 for case in cases):
         return {"scanPath": "images/{case}.*", "maskPath": "masks/{case}.png"}

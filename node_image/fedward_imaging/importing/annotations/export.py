@@ -127,14 +127,20 @@ class PictureIndex:
 
 
 class Agreement(NamedTuple):
-    """The numbers of folder names that a picture's path shares with its annotations, and that it lacks."""
+    """How well a picture's folders match those that its annotations suggest.
+
+    `shared` counts the suggested folder names that the picture's path has, and `lacking` those that it does not have.
+    """
 
     shared: int
     lacking: int
 
     @classmethod
     def of(cls, picture: Path, name: str, annotations: Path, subset: str) -> Agreement:
-        """Compare a picture with the arguments of `PictureIndex.find`. Both paths are relative to the export."""
+        """Compare a picture's folders with those of its annotated `name`, of the annotation file, and with `subset`.
+
+        `picture` and `annotations` are relative to the export.
+        """
         folders = set(map(caseless, picture.parent.parts))
         named = set(map(caseless, (*PureWindowsPath(name).parent.parts, *annotations.parent.parts)))
         is_in_subset = any(caseless(f"_{subset}").endswith(f"_{folder}") for folder in folders)
@@ -142,7 +148,7 @@ class Agreement(NamedTuple):
 
     @classmethod
     def usual(cls, agreements: Sequence[Agreement]) -> Agreement:
-        """Return the median agreement of these pictures."""
+        """Return the median numbers of matching and of missing folder names over several pictures."""
         return cls(median_high(each.shared for each in agreements), median_low(each.lacking for each in agreements))
 
     def falls_short_of(self, other: Agreement) -> bool:

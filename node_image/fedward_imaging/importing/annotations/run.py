@@ -218,7 +218,11 @@ class _Import:
         return _Case(source, self._target(source, picture), is_renamed, agreement, peers)
 
     def _target(self, path: Path, picture: Picture) -> Path:
-        """Return a picture's path below images/, with its patient and split folders and the annotations' split."""
+        """Return the path below images/ that a picture is copied to.
+
+        It keeps the picture's patient and split folders. If these name no split, that of the annotations is put in
+        front.
+        """
         names = path.relative_to(self._export.root).parent.parts
         folders = [split_within(name) or "" if OF_IMAGES.fullmatch(name) else name for name in names]
         side = None if folder_split(folders) else split_within(picture.subset)
@@ -288,7 +292,10 @@ class _Import:
 
 
 def _strays(cases: Sequence[_Case]) -> set[_Case]:
-    """Return the cases whose folders do not agree with their annotations, although those of most others do."""
+    """Return the cases whose picture lies in folders that match its annotations worse than is usual in this export.
+
+    Such a picture may only share its name with the annotated one.
+    """
     agreements = defaultdict(list)
     for case in cases:
         if case.agreement:

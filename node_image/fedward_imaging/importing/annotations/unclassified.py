@@ -32,7 +32,11 @@ class Objects:
         return self._pictures_by_name if self._are_names_labels else self._classes
 
     def labelled(self, picture: Picture) -> Picture:
-        """Return a picture with the shapes that count, and with a note on what was assumed."""
+        """Choose the shapes and labels of a picture, if no object of the whole export has a class.
+
+        If the export has QuPath detections, only those are kept. Otherwise the objects' names may become the labels. A
+        note on the picture says what was assumed.
+        """
         if set(self._classes) != {UNCLASSIFIED} or not picture.shapes:
             return picture
         shapes = picture.shapes

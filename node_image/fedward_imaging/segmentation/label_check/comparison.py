@@ -22,7 +22,7 @@ Points: TypeAlias = NDArray[np.intp]
 
 @dataclass(frozen=True, slots=True)
 class Repair:
-    """A change of a mask.
+    """A trial correction of a mask: transposing, mirroring or shifting it, or swapping two regions.
 
     Attributes:
         cause: the fault that it would undo.
@@ -39,7 +39,7 @@ class Repair:
     swapped: tuple[int, ...] = ()
 
     def move(self, points: Points, shape: Sequence[int]) -> Points:
-        """Return where voxels go, without those that leave the scan."""
+        """Return the voxel indices after this correction of the mask, without those that leave the scan."""
         moved = points[list(self.order)] + np.array(self.shift)[:, None]
         for axis in self.mirrored:
             moved[axis] = shape[axis] - 1 - moved[axis]
@@ -49,7 +49,10 @@ class Repair:
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """The mean Dice of the regions that a repair changes, before and after it, and their number."""
+    """The effect of one trial correction of a mask, such as mirroring it.
+
+    `before` and `after` are the mean Dice with the prediction over the affected regions, and `regions` is their number.
+    """
 
     before: float
     after: float
@@ -84,7 +87,7 @@ class Comparison:
 
     @property
     def present(self) -> NDArray[np.intp]:
-        """The regions that have a Dice."""
+        """The indices of the regions that have a Dice, because they are drawn or predicted in this case."""
         return np.flatnonzero(~np.isnan(self.dice))
 
 
@@ -95,9 +98,10 @@ def compare(
     spacing: Sequence[float],
     confidence: Sequence[float],
 ) -> Comparison:
-    """Compare the result of `label_parts` with a prediction on the same grid.
+    """Compare a case's mask with a prediction, as it is and after each trial correction such as mirroring.
 
-    Overlaps are estimated from evenly spread voxels of each part, so that a repair costs little even in a large scan.
+    `truth` is a map of row numbers into the table `parts`, which gives each voxel's regions; see `label_parts`.
+    Overlaps are estimated from a sample of voxels, so that a trial costs little even in a large scan.
     """
     overlaps = _Overlaps(truth, parts, found)
     dice = overlaps.dice(overlaps.table(None))
@@ -120,7 +124,7 @@ def compare(
 
 
 class _Overlaps:
-    """Counts how many voxels of each drawn part the model assigns to each region."""
+    """Counts how many voxels of each value ("part") of the drawn label map the model assigns to each region."""
 
     def __init__(self, truth: NDArray[Any], parts: NDArray[np.uint8], found: Segmentation) -> None:
         self._found = found
@@ -137,7 +141,10 @@ class _Overlaps:
             self.predicted[region] = np.count_nonzero(is_known[truth[found.mask(region)]])
 
     def table(self, repair: Repair | None) -> Floats:
-        """Return the counts (parts, regions). After a repair, only those of a part's own regions are needed."""
+        """Return how many voxels of each drawn label value the model assigns to each region, as (values, regions).
+
+        With a `repair`, the mask is moved first, and only the regions that a value belongs to are counted.
+        """
         table = np.zeros(self._inside.shape)
         for part, points in self._points.items():
             moved = repair.move(points, self._shape) if repair else points
@@ -147,14 +154,20 @@ class _Overlaps:
         return table
 
     def dice(self, table: Floats, inside: NDArray[np.bool_] | None = None) -> Floats:
-        """Return each region's Dice if the parts belong to the regions as in `inside`, or else as they were drawn."""
+        """Return each region's Dice from the overlap counts in `table`.
+
+        `inside` (values, regions) says which drawn label values make up each region; by default they count as drawn.
+        """
         inside = self._inside if inside is None else inside
         total = self._sizes @ inside + self.predicted
         common = np.minimum((table * inside).sum(axis=0), self.predicted)
         return np.where(total > 0, 2 * common / np.maximum(total, 1), np.nan)
 
     def swaps(self) -> Iterator[tuple[Repair, Floats, NDArray[np.bool_]]]:
-        """Try swapping each drawn part with the one predicted there; yield repair, new Dice and changed regions."""
+        """Try exchanging each drawn label with the label that the model predicts in its place.
+
+        Yield each such swap, every region's Dice after it, and which regions it changes.
+        """
         table = self.table(None)
         taken_for = self._parts_taken_for(table)
         for part, other in taken_for.items():
@@ -180,7 +193,7 @@ class _Overlaps:
         return taken_for
 
     def _narrowest_region(self, part: int) -> int:
-        """Return the region after which a part is named, where regions contain each other."""
+        """Return the innermost of the nested regions that contain the label value `part`."""
         regions = np.flatnonzero(self._inside[part])
         return int(regions[self._inside[:, regions].sum(axis=0).argmin()])
 

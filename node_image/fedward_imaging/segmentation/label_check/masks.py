@@ -101,7 +101,11 @@ def _without_mirroring(network: torch.nn.Module) -> Iterator[None]:
 def _sections(
     drawn: NDArray[np.bool_], predicted: NDArray[np.bool_], label: str, spacing: Sequence[float]
 ) -> list[Section]:
-    """Return the slice with most of the drawn mask, and the one across it in which the two masks differ most."""
+    """Return the slices in which a person can judge a doubtful mask.
+
+    The first has the largest drawn area. For a volume, the second is perpendicular to it, where mask and prediction
+    differ most.
+    """
     first = slicing_axis(spacing)
     axes = (2,) if drawn.shape[2] == 1 else (first, 1 if first == 2 else 2)
     differs = drawn != predicted

@@ -10,7 +10,7 @@ from fedward_imaging.segmentation.label_check.comparison import Comparison, Floa
 from fedward_protocol.label_check.evidence import Cause
 
 FITS = 0.5
-"""From this Dice on, mask and prediction show the same thing."""
+"""The lowest Dice at which a mask and a prediction count as showing the same structure."""
 CLEAR_GAIN = 0.3
 _CLEAR_GAIN_BY_SHIFT = 0.1
 _AGREES = 0.7
@@ -21,18 +21,24 @@ _DIRECTIONS_2D = ("left to right", "top to bottom")
 
 
 def region_doubts(found: Comparison) -> Floats:
-    """Return each region's doubt: the mean of how far its Dice lies below 1 and below the model's confidence."""
+    """Return how doubtful each region's mask is, from 0 to 1.
+
+    It is the mean of two shortfalls of the Dice with the prediction: below 1, and below the model's confidence.
+    """
     return np.nan_to_num((1 - found.dice + np.maximum(found.confidence - found.dice, 0)) / 2)
 
 
 def doubt_of(found: Comparison) -> float:
-    """Return a case's doubt. Its worst region has half of the weight, so that many good ones do not hide it."""
+    """Return how doubtful a case's mask is, from 0 to 1.
+
+    The worst region has half of the weight, so that many good regions do not hide it.
+    """
     doubts = region_doubts(found)[found.present]
     return float(doubts.mean() + doubts.max()) / 2 if len(doubts) else 0.0
 
 
 def is_clear(repair: Repair, trial: Trial) -> bool:
-    """Return whether a repair helps so much that one case is reason enough to mention it."""
+    """Return whether a trial correction of one mask, such as mirroring, raises the Dice enough to be reported."""
     least = _CLEAR_GAIN_BY_SHIFT if repair.cause is Cause.SHIFTED else CLEAR_GAIN
     return trial.gain >= least and trial.after >= FITS
 

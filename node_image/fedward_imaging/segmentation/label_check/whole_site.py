@@ -1,4 +1,7 @@
-"""Reduce the comparisons of a site's cases to its evidence. Each patient counts once."""
+"""Summarise how well all masks of a site agree with the model, and find faults that they share.
+
+Each patient counts once.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +19,19 @@ from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, MOST_LOG_RATI
 _LEAST_SHARE = 1 / 3
 """The smallest share of a site's patients that must have a fault for it to count as a fault of the whole site."""
 _NOTICEABLE = 0.02
-"""A smaller change of the Dice counts neither for nor against a repair."""
+"""A trial correction of a mask that changes the Dice by less than this counts as neither helping nor harming."""
 _SIGNIFICANCE = 0.001
 _ODDS = 3
-"""A repair that clearly helps must do so for this many times the patients that it harms."""
+"""A trial correction of the masks must clearly help at least this many patients for each patient that it harms."""
 
 Patient = Sequence[Comparison]
 
 
 def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence:
-    """Return the evidence of a site, given the comparisons of each patient's cases."""
+    """Summarise how well a site's masks agree with the model's predictions, and name a fault that many of them share.
+
+    `patients` has the comparisons of each patient's cases, and `names` the names of the regions.
+    """
     patients = [scored for cases in patients if (scored := [each for each in cases if len(each.present)])]
     if not patients:
         return Evidence()
@@ -48,7 +54,10 @@ def _dice(patients: Sequence[Patient], region: int) -> Estimate | None:
 
 
 def _size(patients: Sequence[Patient], region: int) -> Estimate | None:
-    """Return the mean log ratio of drawn to predicted size, over the cases in which both show the same thing."""
+    """Return the mean over patients of the log ratio of a region's drawn to its predicted size.
+
+    Only cases in which mask and prediction overlap well count.
+    """
     means = []
     for cases in patients:
         ratios = [each.drawn[region] / each.predicted[region] for each in cases if each.dice[region] >= FITS]
@@ -58,7 +67,10 @@ def _size(patients: Sequence[Patient], region: int) -> Estimate | None:
 
 
 def _with_cause(evidence: Evidence, patients: Sequence[Patient], names: Sequence[str]) -> Evidence:
-    """Add the fault that many patients share. Of several that fit, it is the one whose repair gains the most."""
+    """Add to `evidence` a fault that many patients' masks share, such as mirroring or skipped slices, if any.
+
+    Skipped slices come first. Among other faults, the one whose correction gains the most Dice is chosen.
+    """
     fewest = max(FEWEST_PATIENTS, _LEAST_SHARE * len(patients))
     skipping = sum(any(each.skips_slices for each in cases) for cases in patients)
     if skipping >= fewest:
@@ -99,9 +111,9 @@ def _mean_trial(cases: Patient, repair: Repair) -> Trial | None:
 
 
 def _helped(repair: Repair, trials: Sequence[Trial]) -> int:
-    """Return how many patients a repair helps; 0 if chance could explain them.
+    """Return for how many patients a trial correction of the masks raises the Dice; 0 if chance could explain it.
 
-    Few patients must each gain clearly. Among many, small gains count too if they pass a sign test.
+    `trials` has one result for each patient. Small gains count if they pass a sign test; otherwise only large gains do.
     """
     better = sum(each.gain >= _NOTICEABLE and each.after >= FITS for each in trials)
     worse = sum(each.gain <= -_NOTICEABLE for each in trials)

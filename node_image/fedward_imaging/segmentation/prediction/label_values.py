@@ -11,7 +11,9 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 def values_in(folder: Folder, data: Data) -> tuple[LabelValue, ...]:
-    """Return each region's value, in painting order.
+    """Return the value that each of the job's regions has in this data set's label maps.
+
+    The order is that in which they are written, so a later region covers an earlier one.
 
     Raises:
         RefusedError: LABEL_CONVENTION if the data set lacks a region's labels.

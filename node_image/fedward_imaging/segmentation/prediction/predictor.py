@@ -86,7 +86,8 @@ class Predictor:
         plan: the job that trained the network.
         weights: a safetensors file.
         label_values: the regions to write, in painting order.
-        warn: receives the reason why a GPU is not used, and the warning about a covariance of version 0.5.
+        warn: receives the reason why a GPU is not used, and the privacy warning for an older model that stores the
+            covariance of its training scans.
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
@@ -122,7 +123,10 @@ class Predictor:
         return self._device.current
 
     def predict(self, case: Case, adjust: Callable[[NDArray[Any]], NDArray[Any]] | None = None) -> Prediction:
-        """Segment one scan. `adjust` may move or clear the result's voxels, on the file's axes, before they count.
+        """Segment one scan.
+
+        `adjust` may move or clear predicted voxels before the regions are measured. It works on the axes of the scan's
+        file.
 
         Raises:
             RefusedError: it cannot be read, or lacks a channel.
@@ -168,10 +172,10 @@ class Predictor:
         return Prediction(labels, scan.grid, sizes, warnings, masks, scan)
 
     def _without_geometry(self, spacing: NDArray[np.float64]) -> list[str]:
-        """Return the note for a volume whose header has no position.
+        """Return the warning for a volume whose header has no geometry, so that its `spacing` is only assumed.
 
-        At the model's own spacing, the training scans may have had none either. A note on every result would then
-        hide the doubtful ones, so the assumption is stated once, in `assumptions`.
+        If that spacing equals the model's, the training scans probably had no geometry either. The text is then added
+        once to `assumptions` instead, because a warning on every result would hide the important ones.
         """
         shown = " × ".join(f"{each:.3g}" for each in spacing)
         assumption = f"the volumes assume voxels of {shown} mm, and the axes may be wrong"
@@ -183,7 +187,10 @@ class Predictor:
         return []
 
     def _is_covered(self, size: RegionSize) -> bool:
-        """Return whether a region vanishes under others, or loses a tenth though the job declares no overlap."""
+        """Return whether other regions hide so much of a region in the label map that the user must be warned.
+
+        If the job's regions may overlap, that is when all of it is hidden; otherwise when more than a tenth is.
+        """
         regions = self._plan.data.regions
         names = [name for labels in (regions or {}).values() for name in labels]
         if regions is None or len(set(names)) < len(names) or self._plan.training.activation == "sigmoid":
