@@ -138,7 +138,8 @@ def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Map
         return {}
     settings = plans.Plan.model_validate(plan)
     after = settings.output_names
-    gap = _NEW_LOGIT_GAP / (settings.model.network or plans.Network()).args.get("logit_scale", 1)
+    scale = (settings.model.network or plans.Network()).args.get("logit_scale")
+    gap = _NEW_LOGIT_GAP / scale if isinstance(scale, int | float) else _NEW_LOGIT_GAP
     regrouped = {}
     for name in names:
         # A sub-pixel convolution has several rows for each output.
