@@ -56,9 +56,6 @@ def import_dicom(
     ] = None,
     token_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its bearer token.")] = None,
     ca_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its CA certificate.")] = None,
-    allow_http_password: Annotated[
-        bool, typer.Option("--allow-http-password", help="For a PACS: send the password of ~/.netrc unencrypted.")
-    ] = False,
     retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: retries of each request.")] = 5,
     labels: Annotated[
         Path | None, typer.Option(metavar="FILE", help="A table of classes by patient ID or accession number.")
@@ -70,6 +67,9 @@ def import_dicom(
     line_width: Annotated[
         int | None, typer.Option(min=1, max=1000, metavar="PIXELS", help="For annotations: draw lines this wide.")
     ] = None,
+    allow_http_password: Annotated[
+        bool, typer.Option("--allow-http-password", help="For a PACS: send the password of ~/.netrc unencrypted.")
+    ] = False,
 ) -> None:
     """Turn DICOM or an annotation tool's export into a data set. Exits with 1 if something is not imported.
 
