@@ -192,20 +192,22 @@ class History:
         pending = sorted(self._pending.items())
         ready = [key for key, part in pending if part.round in self.closed or not _has_update(part)]
         models = {self._pending[key].evaluated_round for key in ready if key not in self._written}
-        aucs = {model: _pooled_auc(list(self.summaries(model).values())) for model in models}
+        of_all_sites = {model: _pooled_fields(list(self.summaries(model).values())) for model in models}
         with self._metrics.open("a", encoding="utf-8") as file:
             for key in ready:
                 part = self._pending.pop(key)
                 if key not in self._written:
                     self._written.add(key)
                     record = _record(part, self.closed.get(part.round), self.status)
-                    self.records.append(record.model_copy(update={"pooled_auc": aucs[part.evaluated_round]}))
+                    self.records.append(record.model_copy(update=of_all_sites[part.evaluated_round]))
                     file.write(_line(self.records[-1]))
 
 
-def _pooled_auc(sites: list[Summaries]) -> float | None:
-    noisy = pooled(site.noisy for site in sites).scores()
-    return noisy[AUC][0] if AUC in noisy else pooled_auc(site.histograms for site in sites)
+def _pooled_fields(sites: list[Summaries]) -> dict[str, object]:
+    """Return the fields of a `RoundRecord` that are computed from all sites' summaries of one model."""
+    noisy = {name: value for name, (value, _) in pooled(site.noisy for site in sites).scores().items()}
+    auc = noisy[AUC] if AUC in noisy else pooled_auc(site.histograms for site in sites)
+    return {"pooled_auc": auc, "noisy_scores": noisy}
 
 
 def _has_update(part: pb.SiteRound) -> bool:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
+from pydantic import Field
+
 from fedward_cli.records.files import (
     METRICS,
     ROUNDS,
@@ -81,6 +83,11 @@ class RoundRecord(Record):
 
     The last record of a model covers all sites that evaluated it.
     """
+    noisy_scores: dict[str, Value] = Field({}, exclude_if=lambda scores: not scores)
+    """With noisy scores, the evaluated model's scores from the sums of the same sites as `pooled_auc`.
+
+    A site with too few patients for the noise has no `metrics` of its own, but counts here.
+    """
     train_loss: Value | None = None
     steps: Count = 0
     nbytes_up: Count = 0
@@ -122,6 +129,11 @@ def read_rounds(out: Path) -> tuple[RoundRecord, ...]:
 def read_closed(out: Path) -> tuple[ClosedRound, ...]:
     """Read `rounds.jsonl`, if it exists, without a last line that a crash cut off."""
     return read_lines(ClosedRound, out / ROUNDS)
+
+
+def noisy_curve(records: Iterable[RoundRecord], metric: str) -> dict[int, float]:
+    """Return a metric from the noisy sums of all sites, by the model's round; empty if the scores have no noise."""
+    return {each.evaluated_round: each.noisy_scores[metric] for each in records if metric in each.noisy_scores}
 
 
 def pooled_aucs(records: Iterable[RoundRecord]) -> dict[int, float]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fedward_cli.records import Baselines, Metrics, Result, RoundRecord
 from fedward_cli.records.metrics import overall_score
-from fedward_cli.records.rounds import pooled_aucs
+from fedward_cli.records.rounds import noisy_curve, pooled_aucs
 from fedward_protocol.reasons import Reason, describe
 
 STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")
@@ -85,6 +85,7 @@ def overall_curve(records: Sequence[RoundRecord], metric: str) -> dict[int, floa
             by_model.setdefault(record.evaluated_round, {})[record.site] = record.metrics
     pooled = pooled_aucs(records)
     scores = {number: overall_score(metric, sites.values(), pooled.get(number)) for number, sites in by_model.items()}
+    scores.update(noisy_curve(records, metric))
     return {number: score for number, score in sorted(scores.items()) if score is not None}
 
 

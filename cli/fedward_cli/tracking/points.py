@@ -10,7 +10,7 @@ from typing import Any
 
 from fedward_cli.records import ClosedRound, Result, RoundRecord
 from fedward_cli.records.metrics import Metrics, overall_metrics, overall_score
-from fedward_cli.records.rounds import pooled_aucs
+from fedward_cli.records.rounds import noisy_curve, pooled_aucs
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 
@@ -89,7 +89,8 @@ def _measured(parts: Sequence[RoundRecord], chosen_by: str) -> dict[str, float]:
     pooled_auc = pooled_aucs(parts).get(parts[0].evaluated_round)
     values = overall_metrics({part.site: part.metrics for part in parts}, pooled_auc)
     values = _with_named_means(values, [part.metrics for part in parts], is_pooled=pooled_auc is not None)
-    if (overall := overall_score(chosen_by, (part.metrics for part in parts), pooled_auc)) is not None:
+    exact = overall_score(chosen_by, (part.metrics for part in parts), pooled_auc)
+    if (overall := noisy_curve(parts, chosen_by).get(parts[0].evaluated_round, exact)) is not None:
         values[f"{chosen_by}_over_cases"] = overall
     return values
 

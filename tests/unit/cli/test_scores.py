@@ -19,6 +19,7 @@ from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report.comparison import Comparison, compare_runs
+from fedward_cli.report.data import overall_curve
 from fedward_cli.report.overview import STEPS_ALONE, comparison_note
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
@@ -229,6 +230,19 @@ def with_noise(patients, *metrics):
     sums = mean_contributions(np.full(patients, 0.7), np.arange(patients)).sum(axis=0)
     summary = NoisySummary(dict.fromkeys(metrics, NoisySums(tuple(sums), 1.0)))
     return {"summaries": Summaries(noisy=summary).message()}
+
+
+def test_the_curve_of_noisy_scores_includes_the_sites_that_are_too_small_for_a_score_of_their_own(tmp_path):
+    def report(patients, dice):
+        sums = mean_contributions(np.full(patients, dice), np.arange(patients)).sum(axis=0)
+        return {"summaries": Summaries(noisy=NoisySummary({"dice": NoisySums(tuple(sums), 1.0)})).message()}
+
+    validation = {"north": report(38, 0.8) | plain(dice=0.8), "east": report(2, 0.0)}
+    evaluation = {"noise": {"epsilon": 8}, "metric": "dice"}
+    result = ended(tmp_path, validation, model={"network": {"name": "UNet"}}, evaluation=evaluation)
+    records = read_rounds(tmp_path)
+    tracked = {point.key: point.value for point in points_of(records, None, "dice")}
+    assert [overall_curve(records, "dice")[1], tracked["dice_over_cases"], result.score] == pytest.approx([0.76] * 3)
 
 
 @pytest.mark.parametrize("withheld", ["dice_wt", "dice"])
