@@ -62,7 +62,7 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
 
     def backlog():
         packed = read_secret(hospital, north, "fedward-audit-backlog").get("events")
-        return packed and b"erased" in zlib.decompress(packed)
+        return packed and all(event in zlib.decompress(packed) for event in (b"erased", b"withdrawn"))
 
     wait_until("all of this waits for the gateway", backlog)
     operator.kill()

@@ -21,11 +21,12 @@ from fedward_operator.roles import now
 from fedward_operator.site.audit import AuditTrail, Backlog, gateway_sender
 from fedward_operator.site.cache import WATCHED, SiteCaches, SiteSettings
 from fedward_operator.site.inspection import PolicyReconciler
-from fedward_operator.site.membership import Membership, SecretStore, cohort_key, offer_of, signing_key
+from fedward_operator.site.membership import Membership, SecretStore, offer_of, signing_key
 from fedward_operator.site.mirror import Mirror
 from fedward_operator.site.network_policies import IsolationGuard, keep_network_policies
 from fedward_operator.site.reconciler import SiteJobReconciler
 from fedward_operator.site.sharing import published
+from fedward_protocol.datasets.cohort import KEY_FILE
 
 
 async def add_controllers(
@@ -38,7 +39,8 @@ async def add_controllers(
     client, namespace = manager.client, options.namespace
     secrets = SecretStore(client, namespace)
     key = await signing_key(secrets)
-    given = vars(options) | {"cohort_key": await cohort_key(secrets)}
+    cohort_files = await secrets.read(naming.COHORT_KEY)  # `signing_key` has created and checked it
+    given = vars(options) | {"cohort_key": cohort_files[KEY_FILE]}
     settings = SiteSettings(**{field.name: given[field.name] for field in fields(SiteSettings)})
     send = gateway_sender(settings.audit_log, secrets, key, settings) if settings.audit_log else None
     audit = AuditTrail(send, now, Backlog(secrets) if send else None)

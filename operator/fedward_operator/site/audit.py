@@ -215,7 +215,7 @@ class AuditTrail:
                 self._has_events.set()
 
     def _add(self, event: SiteEvent) -> None:
-        self._queue[event.id] = event
+        self._queue.setdefault(event.id, event)  # a resumed withdrawal has the id of the refusal that is seen later
         self._has_events.set()
 
 

@@ -167,7 +167,8 @@ class Secrets(dict):
         self[name] = files
 
 
-async def test_decisions_and_policies_that_wait_for_the_gateway_outlast_a_restart():
+@pytest.mark.parametrize("resumes_first", [False, True])
+async def test_decisions_and_policies_that_wait_for_the_gateway_outlast_a_restart(resumes_first):
     gateway, secrets = Gateway(), Secrets()
     gateway.is_down = True
     trail = AuditTrail(gateway.send, lambda: NOW, Backlog(secrets))
@@ -179,9 +180,12 @@ async def test_decisions_and_policies_that_wait_for_the_gateway_outlast_a_restar
     trail.observe("brain", last)
     with pytest.raises(ConnectionError):
         await trail.flush()
-    gateway.is_down = False
 
     restarted = AuditTrail(gateway.send, lambda: NOW, Backlog(secrets))
+    if resumes_first:
+        with pytest.raises(ConnectionError):
+            await restarted.flush()
+    gateway.is_down = False
     restarted.observe("brain", last)
     await restarted.flush()
     await AuditTrail(gateway.send, lambda: NOW, Backlog(secrets)).flush()
