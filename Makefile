@@ -83,7 +83,7 @@ process: setup
 	@$(PYTEST) -n 2 $(BY_FILE) -rfEs -m 'process and not extended' $(call marked,process)
 # These tests often wait for timers, so a third worker keeps both cores busy.
 cluster: setup  ## operators, charts and commands against a real API server (after `make kube`)
-	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m cluster tests/cluster
+	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and not thorough' tests/cluster
 extended: setup ## runs of earlier releases, the examples, and simulations of the coverage of intervals
 	@$(PYTEST) -n 2 -rfEs -m 'extended and not thorough' $(call marked,extended)
 extended-all: setup ## the same, and mixed federations with the oldest releases
@@ -107,7 +107,8 @@ nodes:          ## install what real nodes and images take (Debian, as root)
 	@scripts/prepare_monitoring.sh
 e2e: setup      ## two real clusters of containers, three hospitals, the charts, one trained model (root; after `make kube nodes`)
 	@$(PYTEST) -rfEs -m 'e2e and not thorough' tests/e2e
-e2e-all: setup  ## the same, and everything that can go wrong in it
+e2e-all: setup  ## the same, everything that can go wrong in it, and the long tests that `make cluster` leaves out
+	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and thorough' tests/cluster
 	@$(PYTEST) -rfEs -m e2e tests/e2e
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
