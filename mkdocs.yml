@@ -59,6 +59,7 @@ nav:
       - Hub administrators:
           - Build the images: how-to/images.md
           - Run a hub: how-to/hub-admin.md
+          - Share a hub: how-to/share-a-hub.md
           - Add or remove a hospital: how-to/add-a-hospital.md
           - Back up and restore the hub: how-to/back-up-the-hub.md
       - Upgrade: how-to/upgrading.md

@@ -2,6 +2,11 @@
 # changed later. It does not have to exist in DNS if ingressProxy.host is set.
 domain: ""
 
+# Namespaces in which jobs run. The operator can read Secrets and start pods only there; ["*"] means all namespaces.
+# Helm creates those that are missing, and never deletes one. Default: [research] for a new hub, and an upgrade keeps what
+# the hub had. With Argo CD or `helm template` the default is all namespaces, and you create the namespaces yourself.
+researchNamespaces: []
+
 # The ingress proxy is the only address that hospitals connect to. It forwards TLS connections without decrypting them.
 ingressProxy:
   # Address that hospitals connect to: a DNS name, an IPv4 address or [an IPv6 address]. Default: the domain.

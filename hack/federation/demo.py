@@ -31,7 +31,6 @@ def up() -> int:
         shown.start()
         _print("two clusters are running; the hospital's accepts no connections from outside")
         shown.install_hub()
-        shown.hub.kubectl("create", "namespace", RESEARCH)
         for name in shown.sites:
             shown.install_site(name, shown.invite(name))
             _print(f"{name} has joined")

@@ -87,6 +87,12 @@ def roles(part: str) -> list[Manifest]:
     ]
 
 
+def research_role() -> Manifest:
+    """Return the rights of the hub's operator in a research namespace, as a Role."""
+    name = "fedward-hub-jobs"
+    return {"kind": "Role", "metadata": {"name": name}, "rules": of_kind(render("hub"), "ClusterRole")[name]["rules"]}
+
+
 def pod_templates(manifests: Sequence[Manifest]) -> Iterator[tuple[str, Manifest]]:
     """Yield name and template of each pod and each Deployment's pods."""
     for each in manifests:

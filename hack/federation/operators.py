@@ -22,7 +22,7 @@ from fedward_operator import naming
 from fedward_protocol.pki import Authority, Identity, gateway_name
 from hack import forks
 from hack.federation.commands import kubectl_of
-from hack.federation.helm import roles
+from hack.federation.helm import research_role, roles
 from hack.kube.control_plane import ControlPlane, free_ports
 from hack.kube.waiting import PATIENCE_S, wait_until
 
@@ -111,13 +111,20 @@ class Federation:
     def install_hub(self, hub: ControlPlane) -> None:
         """Create what the hub's chart does in a cluster, which is the hub's from now on."""
         self.hub = hub
-        for name in (self.namespace, self.system):
-            make(hub, "/api/v1/namespaces", {"metadata": {"name": name}})
+        self.research_namespaces: list[str] = []
+        self.add_research_namespace(self.namespace)
+        make(hub, "/api/v1/namespaces", {"metadata": {"name": self.system}})
         for role in roles("hub"):
             grant(hub, role, self.hub_user, self.system, self.number)
         # As the chart describes the hub for `fedward invite`.
         data = {"federation": FEDERATION, "address": "hub.example.org:443", "authority": "fedward-authority"}
         make(hub, f"/api/v1/namespaces/{self.system}/configmaps", {"metadata": {"name": "fedward-hub"}, "data": data})
+
+    def add_research_namespace(self, name: str) -> None:
+        """Create a namespace in which the hub's operators that start from now on run jobs."""
+        make(self.hub, "/api/v1/namespaces", {"metadata": {"name": name}})
+        grant(self.hub, research_role(), self.hub_user, name, self.number)
+        self.research_namespaces.append(name)
 
     @property
     def hub_address(self) -> str:
@@ -174,6 +181,7 @@ class Federation:
                 *("hub", f"--kubeconfig={self.hub.kubeconfig(self.hub_user)}", f"--namespace={self.system}"),
                 *(f"--federation={FEDERATION}", "--address=hub.example.org:443"),
                 *(authority or ["--authority-secret=fedward-authority"]),
+                *(f"--research-namespace={name}" for name in self.research_namespaces),
                 *("--aggregator-image=example.org/aggregator:1", "--trainer-image=example.org/trainer:1"),
                 *more,
             ],
@@ -371,6 +379,10 @@ class Federation:
         """Restart an ended operator as the kubelet does, in the same pod."""
         assert operator.process.poll() is not None
         return self._start(operator.name, [*operator.arguments, *more], crash)
+
+    def start_operator(self, arguments: list[str]) -> Operator:
+        """Start an operator with exactly these arguments."""
+        return self._start(f"operator-{len(self.running)}", arguments, None)
 
     def shorten_hub_lease(self) -> None:
         """Let the Lease of a killed hub operator expire after a second, instead of a minute."""

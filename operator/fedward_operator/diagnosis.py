@@ -36,6 +36,8 @@ CHECKED: Sequence[Kind] = (
     kinds.SITE_JOB,
 )
 
+HUB_OPERATOR = "fedward-hub-operator"
+
 _BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure", "LabelsDoubtful", "UpdatesDoubtful")
 _ONLY_WARNINGS = ("Degraded", "OptOutsMatched", "LabelsDoubtful", "UpdatesDoubtful")
 _NEUTRAL = ("Completed", "Suspended", "Progressing")
@@ -83,7 +85,30 @@ def diagnose(objects: Sequence[Object]) -> list[ObjectProblem]:
                     Level.ERROR, "sitepolicy", reasons.NO_SITE_POLICY, message, "kubectl explain sitepolicy.spec"
                 )
             )
+        if (each["kind"], name) == ("Deployment", HUB_OPERATOR):
+            findings += _missing_limits(each)
     return sorted(findings, key=lambda finding: finding.level is not Level.ERROR)
+
+
+def _missing_limits(operator: Object) -> Iterator[ObjectProblem]:
+    """Yield the limits that a hub lacks, given its operator's Deployment. Upgrades do not add them."""
+    if not option_of(operator, "--research-namespace"):
+        message = (
+            "the operator may read every Secret of this cluster, and start pods in every namespace; "
+            "list the namespaces of jobs in the chart's researchNamespaces"
+        )
+        yield missing_limit(reasons.ALL_NAMESPACES, message)
+
+
+def missing_limit(reason: str, message: str) -> ObjectProblem:
+    """Return the warning about a limit that a new hub has and this one lacks."""
+    return ObjectProblem(Level.WARNING, "hub", reason, message, "read docs/how-to/share-a-hub.md")
+
+
+def option_of(deployment: Object, name: str) -> list[str]:
+    """Return the values of an option of a Deployment's command, which the chart writes as --name=value."""
+    arguments = deployment["spec"]["template"]["spec"]["containers"][0].get("args") or ()
+    return [each.removeprefix(f"{name}=") for each in arguments if each.startswith(f"{name}=")]
 
 
 def _check(found: Object) -> Iterator[ObjectProblem]:

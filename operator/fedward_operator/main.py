@@ -144,6 +144,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--address", required=True, metavar="HOST:PORT", help="where sites reach the hub")
     add("--authority-secret", required=True, metavar="NAME", help="Secret of the certificate authority")
     add("--make-authority", action="store_true", help="create that Secret if it is missing")
+    add("--research-namespace", action="append", default=[], metavar="NAME", help="where jobs run; default: anywhere")
     add("--aggregator-image", required=True)
     add("--storage-class", help="StorageClass of the aggregators' claims")
     add("--storage", default="20Gi", help="size of such a claim")

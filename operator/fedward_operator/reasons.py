@@ -9,6 +9,7 @@ from fedward_protocol.reasons import Reason
 # A job does not start
 SPEC_INVALID = "SpecInvalid"
 NAME_TAKEN = "NameTaken"
+NAMESPACE_NOT_SERVED = "NamespaceNotServed"
 PENDING = "Pending"
 INITIAL_MODEL_MISSING = "InitialModelMissing"
 SETTINGS_DOUBTFUL = "SettingsDoubtful"
@@ -119,6 +120,9 @@ FAILED = "Failed"
 DEADLINE_EXCEEDED = Reason.DEADLINE_EXCEEDED.value
 BACKOFF_LIMIT_EXCEEDED = Reason.BACKOFF_LIMIT_EXCEEDED.value
 POD_FAILURE_POLICY = "PodFailurePolicy"
+
+# The hub lacks a limit
+ALL_NAMESPACES = "AllNamespaces"
 
 # A job is not logged to MLflow
 HUB_DOES_NOT_TRACK = "HubDoesNotTrack"

@@ -17,6 +17,7 @@ WRONG: list[tuple[str, dict[str, Any], str]] = [
     ("site", {"hub": {"address": ""}}, "hub.address: name the hub's host:port"),
     ("site", {"hub": {"ca": ""}}, "hub.ca: set the certificate authority of the hub's API server"),
     ("site", {"proxy": {"existingSecret": "proxy"}}, "networkPolicy.hub.port: set the proxy's port"),
+    ("hub", {"researchNamespaces": ["Team A"]}, "at '/researchNamespaces/0'"),
     ("hub", {"domian": "x"}, "additional properties 'domian' not allowed"),
     ("site", {"gateway": {"replicas": 2}}, "at '/gateway': additional properties 'replicas' not allowed"),
     ("hub", {"domain": "https://fed.example.org"}, "at '/domain'"),
@@ -49,6 +50,16 @@ def test_the_hub_may_have_an_ipv6_address() -> None:
     hub = render("hub", values={"ingressProxy": {"host": "[2001:db8::1]"}})
     assert of_kind(hub, "ConfigMap")["fedward-hub"]["data"]["address"] == address
     assert f'"--hub={address}"' in json.dumps(render("site", values={"hub": {"address": address}}))
+
+
+@pytest.mark.parametrize(
+    ("listed", "bound"), [([], {None}), (["*"], {None}), (["liver", "2027"], {"liver", "2027"})], ids=str
+)
+def test_without_a_cluster_the_operator_is_limited_only_by_the_values(listed: list[str], bound: set[str]) -> None:
+    manifests = render("hub", values={"researchNamespaces": listed})
+    bindings = [each for each in manifests if each.get("roleRef", {}).get("name") == "fedward-hub-jobs"]
+    assert {each["metadata"].get("namespace") for each in bindings} == bound
+    assert not of_kind(manifests, "Namespace")
 
 
 @pytest.mark.parametrize("part", CHARTS)

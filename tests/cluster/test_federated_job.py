@@ -248,9 +248,11 @@ def test_an_invalid_job_has_a_message_and_can_be_corrected(federation):
 
 
 def test_jobs_with_the_same_name_in_two_namespaces_are_independent(running):
-    federation, north, _, _ = running
+    federation, north, hub, _ = running
     first, federation.namespace = federation.namespace, f"{federation.namespace}-two"
-    federation.hub.request("POST", "/api/v1/namespaces", {"metadata": {"name": federation.namespace}})
+    federation.add_research_namespace(federation.namespace)
+    hub.stop()
+    federation.start_hub()
     federation.submit("brain", [north])
     federation.wait_for("brain", "Running", "True")
     wait_until("two trainers", lambda: jobs(federation.hospital, north), is_it=lambda found: len(found) == 2)

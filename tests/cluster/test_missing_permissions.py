@@ -22,7 +22,7 @@ def started(federation):
 
 
 def wait_for_denial(federation, verb, resource):
-    can_i = ("auth", "can-i", verb, resource, "-A", f"--as={federation.hub_user}")
+    can_i = ("auth", "can-i", verb, resource, "-n", federation.namespace, f"--as={federation.hub_user}")
     wait_until("it is denied", lambda: run_kubectl(federation.hub, *can_i).stdout == "no\n")
 
 
@@ -44,7 +44,7 @@ def test_a_hub_without_permissions_exports_the_age_of_its_queue(federation, star
 
 def test_a_hub_that_cannot_create_jobs_reports_it(federation, started):
     north, hub = started
-    path = f"{RBAC}/clusterroles/fedward-hub-{federation.number}"
+    path = f"{RBAC}/namespaces/{federation.namespace}/roles/fedward-hub-jobs"
     rules = federation.hub.request("GET", path)["rules"]
     federation.hub.patch(path, {"rules": [rule for rule in rules if rule["resources"] != ["jobs"]]})
     wait_for_denial(federation, "patch", "jobs.batch")

@@ -51,7 +51,10 @@ def released(bare, tmp_path):
         bare.install_hub()
         for name in SITES:
             bare.install_site(name, bare.invite(name))
-    bare.hub.kubectl("create", "namespace", RESEARCH)
+    # Charts before 0.6 do not create it.
+    bare.hub.kubectl(
+        "apply", "-f", "-", manifest={"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": RESEARCH}}
+    )
     files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
     bare.hub.kubectl("create", "configmap", "code", "-n", RESEARCH, *files)
     return bare

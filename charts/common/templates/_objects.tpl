@@ -112,17 +112,20 @@ readinessProbe:
   timeoutSeconds: 5
 {{- end }}
 
-{{/* Binds a Role, or a ClusterRole, to the ServiceAccount of the same name. */}}
+{{/*
+Binds a Role, or a ClusterRole, to the ServiceAccount of the same name, or to `account`. With `clusterRole`, a ClusterRole
+is bound in one namespace.
+*/}}
 {{- define "fedward.roleBinding" -}}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ ternary "ClusterRoleBinding" "RoleBinding" (hasKey . "cluster") }}
 metadata: {{- include "fedward.metadata" . | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
-  kind: {{ ternary "ClusterRole" "Role" (hasKey . "cluster") }}
+  kind: {{ ternary "ClusterRole" "Role" (or (hasKey . "cluster") (hasKey . "clusterRole")) }}
   name: {{ .name }}
 subjects:
-  - {kind: ServiceAccount, name: {{ .name }}, namespace: {{ .root.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .account | default .name }}, namespace: {{ .root.Release.Namespace }}}
 {{- end }}
 
 {{/*

@@ -30,6 +30,9 @@ spec:
             {{- if not .Values.authority.existingSecret }}
             - --make-authority
             {{- end }}
+            {{- range without (include "fedward.researchNamespaces" . | splitList ",") "*" }}
+            - --research-namespace={{ . }}
+            {{- end }}
             - --aggregator-image={{ include "fedward.image" (dict "root" . "image" "aggregator") }}
             - --trainer-image={{ include "fedward.image" (dict "root" . "image" "trainer") }}
             - {{ include "fedward.podTemplate" (dict "root" . "resources" .Values.aggregator.resources) | printf "--pod-template=%s" | quote }}
@@ -65,7 +68,7 @@ spec:
   ports:
     - {name: metrics, port: 9090, targetPort: metrics}
 ---
-# Read by the fedward command.
+# Read by the fedward command, and by the next upgrade.
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "fedward.metadata" (merge (dict "name" "fedward-hub") $operator) | nindent 2 }}
@@ -73,3 +76,4 @@ data:
   federation: {{ include "fedward.domain" . }}
   address: {{ include "fedward.address" . | quote }}
   authority: {{ include "fedward.authoritySecret" . }}
+  researchNamespaces: {{ include "fedward.researchNamespaces" . | quote }}

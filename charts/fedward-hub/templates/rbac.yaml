@@ -1,3 +1,4 @@
+{{- include "fedward.deprecated.translate" . -}}
 {{- $operator := dict "root" . "component" "hub-operator" "name" "fedward-hub" }}
 {{- $cluster := merge (dict "cluster" true) $operator }}
 # Rights of the operator in all namespaces.
@@ -11,12 +12,7 @@ rules:
   - {apiGroups: [fedward.io], resources: [federatedsites], verbs: [get, list, watch]}
   - {apiGroups: [fedward.io], resources: [federatedsites/status], verbs: [patch]}
   - {apiGroups: [fedward.io], resources: [sitejobs], verbs: [list, watch, create, patch, delete]}
-  - {apiGroups: [batch], resources: [jobs], verbs: [list, watch, create, patch, delete]}
-  - {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch, create, patch]}
-  - {apiGroups: [""], resources: [secrets, services, persistentvolumeclaims], verbs: [list, watch, create, patch]}
-  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch, create, patch]}
-  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
-  - {apiGroups: [""], resources: [events], verbs: [list, watch, create]}
+  - {apiGroups: [""], resources: [events], verbs: [create]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, watch]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [fedward-site], verbs: [patch]}
   - {apiGroups: [certificates.k8s.io], resources: [certificatesigningrequests], verbs: [list, watch]}
@@ -40,5 +36,8 @@ rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [fedward-hub], verbs: [get, update]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "fedward.authoritySecret" . }}], verbs: [get]}
+  {{- if not .Values.authority.existingSecret }}
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+  {{- end }}
 ---
 {{ include "fedward.roleBinding" $operator }}

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from fedward_cli.cluster.kubectl import ForbiddenError, Kubectl, Object, find, listed
 from fedward_operator import conditions
-from fedward_operator.diagnosis import Level, ObjectProblem, isolation_problem
+from fedward_operator.diagnosis import Level, ObjectProblem, isolation_problem, option_of
 from fedward_operator.site.isolation import CONDITION, Isolation, isolated_condition, view_network_policy
 from fedward_protocol.reasons import Reason
 
@@ -28,9 +28,9 @@ def check_network_policies(operator: Object, policy: Object, run: Kubectl) -> It
     """
     if conditions.find((policy.get("status") or {}).get("conditions") or (), CONDITION):
         return
-    gateway = next(iter(_option(operator, "--gateway")), "fedward-gateway:8443")  # early 0.1 writes it otherwise
-    template: Object = next(map(json.loads, _option(operator, "--pod-template")), {})
-    isolation = Isolation(gateway, _option(operator, "--accept-network-policy"), template)
+    gateway = next(iter(option_of(operator, "--gateway")), "fedward-gateway:8443")  # early 0.1 writes it otherwise
+    template: Object = next(map(json.loads, option_of(operator, "--pod-template")), {})
+    isolation = Isolation(gateway, option_of(operator, "--accept-network-policy"), template)
     items = listed(run, _STANDARD, "--namespace", policy["metadata"]["namespace"])
     openings = isolation.openings(map(view_network_policy, items), isolation.planned_pods(policy["spec"]))
     if openings:
@@ -64,9 +64,3 @@ def check_amazon_egress(run: Kubectl) -> Iterator[ObjectProblem]:
         )
         command = "kubectl describe daemonset aws-node -n kube-system"
         yield ObjectProblem(Level.WARNING, "daemonset aws-node", Reason.NETWORK_OPEN.value, message, command)
-
-
-def _option(deployment: Object, name: str) -> list[str]:
-    """Return the values of an option of a Deployment's command, which the chart writes as --name=value."""
-    arguments = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
-    return [each.removeprefix(f"{name}=") for each in arguments if each.startswith(f"{name}=")]

@@ -44,6 +44,7 @@ __all__ = [
     "HubSettings",
     "HubSiteJobView",
     "Manifest",
+    "OF_SITES",
     "OwnedView",
     "Owner",
     "PORT",
@@ -365,6 +366,9 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
     "refusals": (kinds.EVENT, {"fieldSelector": "reason=FailedCreate,involvedObject.kind=Job"}),
 }
 """Kind and selector for each cache that an informer fills; Kopf fills `jobs` and `sites`."""
+
+OF_SITES = ("heartbeats", "site_jobs", "requests")
+"""The caches that are filled from the whole cluster. The others hold objects of the research namespaces."""
 
 
 OwnedView = TypeVar("OwnedView", ChildView, pods.JobView)

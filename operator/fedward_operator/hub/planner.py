@@ -52,7 +52,7 @@ class PlanReference:
 
     Attributes:
         text: the plan as JSON; None if it was not read.
-        lost: why the ConfigMap cannot be restored.
+        lost: why the ConfigMap cannot be read or restored.
         notes: what the job's status should show about the plan; None once it does.
     """
 
@@ -61,6 +61,11 @@ class PlanReference:
     text: str | None = None
     lost: Problem | None = None
     notes: PlanNotes | None = None
+
+
+def recorded_plan(status: Mapping[str, Any]) -> PlanReference:
+    """Return what the status of a planned job says about its plan."""
+    return PlanReference(tuple(site["name"] for site in status.get("sites") or ()), status["planDigest"])
 
 
 class Planner:
@@ -81,7 +86,7 @@ class Planner:
         """Return the job's plan, and make it if there is none; or why that is not possible."""
         if not status.get("planDigest"):
             return await self._load_or_make(owner, spec)
-        known = PlanReference(tuple(site["name"] for site in status.get("sites") or ()), status["planDigest"])
+        known = recorded_plan(status)
         has_ended = conditions.find_outcome(status.get("conditions") or ()) is not None
         cached = own(self._caches.plans, owner, naming.plan(owner.name))
         if has_ended or (cached is not None and self._stored.get(owner.key) == (cached.uid, known.digest)):

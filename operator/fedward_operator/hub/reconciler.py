@@ -24,8 +24,9 @@ from fedward_operator.hub.cache import HubCaches, HubSiteJobView, network_policy
 from fedward_operator.hub.certificates import HubAuthority
 from fedward_operator.hub.children import Manifest, Owner, owner_labels
 from fedward_operator.hub.decide import START_OVER, decide
+from fedward_operator.hub.namespaces import ResearchNamespaces, forbidden
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage
-from fedward_operator.hub.planner import Planner, PlanReference
+from fedward_operator.hub.planner import Planner, PlanReference, recorded_plan
 from fedward_operator.hub.queue import Standing, standing_of
 from fedward_operator.hub.settings import HubSettings
 from fedward_operator.hub.status import build_status, invalid_status
@@ -54,12 +55,14 @@ class HubReconciler:
         settings: HubSettings,
         now: Callable[[], datetime],
         writer: StatusWriter,
+        namespaces: ResearchNamespaces | None = None,
     ) -> None:
         self._client, self._caches, self._aggregators, self._now = client, caches, aggregators, now
         self._authority, self._settings = authority, settings
         self._planner = Planner(client, caches, settings.federation)
         self._tracking = TrackerReconciler(client, caches, settings)
         self._writer = writer
+        self._namespaces = namespaces or ResearchNamespaces()
 
     async def reconcile(self, key: Key) -> float | None:
         """Reconcile a FederatedJob; return the seconds after which to do so again."""
@@ -91,13 +94,14 @@ class HubReconciler:
 
     async def _reconcile_valid(self, owner: Owner, job: Manifest, spec: FederatedJobSpec) -> float | None:
         status = job["status"]
-        if owner.restored_uid is not None:
+        obstacle = self._namespaces.obstacle(owner.namespace)
+        if owner.restored_uid is not None and obstacle is None:
             await self._adopt_children(owner)
             if "jobUid" not in status and (record := backup.read_record(job)) is not None:
                 await self._recover(owner, status, record)
                 return 0.0
         record_s = await self._keep_record(owner, job)
-        plan = await self._planner.ensure_plan(owner, spec, status)
+        plan = await self._plan(owner, spec, status) if obstacle is None else _without_plan(status, obstacle)
         seen = self._observe(owner, job, spec, plan)
         decision = decide(seen)
         if decision.expired:
@@ -122,6 +126,14 @@ class HubReconciler:
         retry_s = _RETRY_REFUSED_S if refused or not_tracked else None
         timers_s = (delayed_s, decision.again_s, standing.again_s, retry_s, record_s)
         return min((each for each in timers_s if each is not None), default=None)
+
+    async def _plan(self, owner: Owner, spec: FederatedJobSpec, status: Manifest) -> PlanReference | Problem:
+        try:
+            return await self._planner.ensure_plan(owner, spec, status)
+        except ApiError as error:
+            if error.code != 403:
+                raise
+            return _without_plan(status, _explain(error))
 
     async def _keep_record(self, owner: Owner, job: Manifest) -> float | None:
         """Update the annotation from which a job's uid and status are restored after a backup.
@@ -390,6 +402,11 @@ async def _all(writes: list[Coroutine[Any, Any, Any]]) -> None:
             raise result
 
 
+def _without_plan(status: Manifest, why: Problem) -> PlanReference | Problem:
+    """Return the plan of a job whose ConfigMap is out of reach. No object of such a job is created or deleted."""
+    return replace(recorded_plan(status), lost=why) if status.get("planDigest") else why
+
+
 def _missing_claim(owner: Owner) -> Problem:
     labels = " ".join(f"{name}={value}" for name, value in owner_labels(owner).items())
     text = (
@@ -402,5 +419,5 @@ def _explain(error: ApiError) -> Problem:
     if error.is_gone:
         return Problem(reasons.SITE_NAMESPACE_MISSING, f"{error.message}; invite the site, or leave it out of the job")
     if error.code == 403 and "exceeded quota" not in error.message and "User" in error.message:
-        return Problem(reasons.OPERATOR_FORBIDDEN, error.message)
+        return forbidden(error.message)
     return explain_refusal(error.message)

@@ -94,6 +94,9 @@ class Client:
         server = urlsplit(configuration.host)
         has_proxy = server.scheme in getproxies() and not proxy_bypass(server.hostname or "")
         configuration.client_session_kwargs = {"trust_env": has_proxy}
+        configuration.connection_pool_maxsize = (
+            0  # no limit: each watch holds a connection, and requests have their own
+        )
         self._rest = ApiClient(configuration).rest_client
         # Trust an intermediate authority without its root, as kubectl and gRPC do.
         self.ssl_context: ssl.SSLContext = self._rest.ssl_context

@@ -183,8 +183,9 @@ class Manager:
         namespace: str | None = None,
         selector: Mapping[str, str] | None = None,
         kopf_watches: bool = False,
-    ) -> None:
-        """Keep a cache current; controllers start once all caches are filled."""
+        is_optional: bool = False,
+    ) -> Informer:
+        """Keep a cache current; controllers start once all caches are filled, except optional ones that are refused."""
         # Kopf may miss deletions while the API server is away, so its kinds are listed now and then.
         resync_s = 60.0 if kopf_watches else None
         informer = Informer(
@@ -195,11 +196,13 @@ class Manager:
             selector=selector,
             resync_s=resync_s,
             restarted=self._restarted,
+            is_optional=is_optional,
         )
         if kopf_watches:
             self.own_informers[kind.plural] = informer
         self._informers.append(informer)
         self.run(informer.run)
+        return informer
 
     def control(
         self,
@@ -268,5 +271,5 @@ class Manager:
             yield "queue_depth", (controller.kind,), len(controller.queue)
             yield "queue_age_seconds", (controller.kind,), controller.queue.age_s
         for plural in {informer.kind.plural for informer in self._informers}:
-            size = sum(len(informer.cache) for informer in self._informers if informer.kind.plural == plural)
-            yield "objects_cached", (plural,), size
+            caches = {informer.cache for informer in self._informers if informer.kind.plural == plural}
+            yield "objects_cached", (plural,), sum(map(len, caches))

@@ -103,9 +103,16 @@ class Cache(Generic[View]):
         if view is not None:
             self._changed(key, view)
 
-    def keep_only(self, keys: Iterable[Key], version: int, outdated: Mapping[Key, int] | None = None) -> None:
-        """Remove the objects that are not among the `keys` of a listing, unless they are newer than its `version`."""
+    def keep_only(
+        self, keys: Iterable[Key], version: int, outdated: Mapping[Key, int] | None = None, namespace: str | None = None
+    ) -> None:
+        """Remove the objects that are not among the `keys` of a listing, unless they are newer than its `version`.
+
+        The listing of one `namespace` removes no objects of others.
+        """
         for key in self._versions.keys() - set(keys):
+            if namespace is not None and key[0] != namespace:
+                continue
             if self._versions[key] <= version or self._versions[key] == (outdated or {}).get(key):
                 self.drop(key)
 
@@ -120,7 +127,12 @@ class Cache(Generic[View]):
 
 
 class Informer:
-    """Keeps one cache current; `synced` is set once everything has been listed."""
+    """Keeps one cache current, or the part of it that is in one namespace.
+
+    Attributes:
+        synced: set once everything has been listed, or once an optional informer has been refused.
+        refusal: why the API server forbids an optional informer to list; None while it may.
+    """
 
     def __init__(
         self,
@@ -132,12 +144,14 @@ class Informer:
         selector: Mapping[str, str] | None = None,
         resync_s: float | None = None,
         restarted: CountRestart = lambda *_: None,
+        is_optional: bool = False,
     ) -> None:
         """Create an informer. With `resync_s` it lists at that interval and does not watch, because Kopf does."""
         self.kind, self.cache, self.synced = kind, cache, asyncio.Event()
         self._client, self._namespace, self._selector = client, namespace, selector or {}
         self._resync_s, self._failures = resync_s, 0
-        self._restarted = restarted
+        self._restarted, self._is_optional = restarted, is_optional
+        self.refusal: str | None = None
 
     async def run(self) -> None:
         version: str | None = None
@@ -151,6 +165,9 @@ class Informer:
                     continue
                 version = await self._watch(version)
             except (ApiError, UnavailableError) as error:
+                if self._is_optional and version is None and isinstance(error, ApiError) and error.code == 403:
+                    self.refusal = error.message
+                    self.synced.set()
                 # The cluster may be restored meanwhile. A resumed watch would then repeat the deletions from before
                 # that, or wait silently for a version that a new cluster has not reached.
                 version = None
@@ -164,7 +181,8 @@ class Informer:
             for item in items:
                 keys.add(key_of(item))
                 self.cache.put(item, outdated)
-        self.cache.keep_only(keys, int(listed), outdated)
+        self.cache.keep_only(keys, int(listed), outdated, self._namespace if self.kind.namespaced else None)
+        self.refusal = None
         self.synced.set()
         return listed
 

@@ -1,0 +1,126 @@
+"""The commands of the page on sharing a hub. The operator runs with the arguments and the account of Helm's release."""
+
+import json
+import re
+
+import pytest
+from hack.federation import helm
+from hack.federation.commands import environment, kubectl_of, run_kubectl
+from hack.federation.operators import jobs, make
+from hack.kube.waiting import wait_until
+from tests import releases, tutorials
+
+from fedward_cli.cluster.doctor import examine
+
+pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
+
+PAGE = "how-to/share-a-hub.md"
+CHART = helm.CHARTS["hub"]
+
+
+class Release:
+    """The hub's chart in a namespace of its own."""
+
+    def __init__(self, federation):
+        self.federation, self.plane = federation, federation.hub
+        self.namespace, self.team = f"shared-{federation.number}", f"cardiology-{federation.number}"
+        self.account = f"system:serviceaccount:{self.namespace}:fedward-hub"
+        (federation.folder / "charts").symlink_to(helm.ROOT / "charts")
+
+    def helm(self, verb, *more):
+        access = ("--namespace", self.namespace, "--kubeconfig", self.plane.admin_kubeconfig)
+        return helm.run(verb, "fedward", *more, *access)
+
+    def install(self, chart=CHART):
+        self.helm("install", chart, "--create-namespace", "--set", "domain=fed.example.org,crds.enabled=false")
+
+    def upgrade(self, *more):
+        self.helm("upgrade", CHART, "--reset-then-reuse-values", *more)
+
+    def type(self, *words):
+        """Run the page's commands that contain these words, in the page's order."""
+        lines = [each for each in tutorials.commands(PAGE) if any(word in each for word in words)]
+        assert lines
+        lines = [
+            re.sub(r"-n fedward\b", f"-n {self.namespace}", each).replace("cardiology", self.team) for each in lines
+        ]
+        variables = {"KUBECONFIG": str(self.plane.admin_kubeconfig), "PATH": environment(self.plane)["PATH"]}
+        return tutorials.run(lines, self.federation.folder, **variables)
+
+    def read(self, kind, name):
+        return json.loads(kubectl_of(self.plane)(["get", kind, name, "-n", self.namespace, "-o", "json"]))
+
+    def start_operator(self):
+        pod = self.read("deployment", "fedward-hub-operator")["spec"]["template"]
+        arguments = [each for each in pod["spec"]["containers"][0]["args"] if not each.startswith("--metrics")]
+        return self.federation.start_operator([*arguments, f"--kubeconfig={self.plane.kubeconfig(self.account)}"])
+
+    def may(self, verb, resource, namespace):
+        asked = ("auth", "can-i", verb, resource, "-n", namespace, f"--as={self.account}")
+        return run_kubectl(self.plane, *asked).returncode == 0
+
+    def missing_limits(self):
+        return {
+            each.reason for each in examine(self.namespace, kubectl_of(self.plane)).findings if each.subject == "hub"
+        }
+
+
+@pytest.fixture
+def release(federation):
+    made = Release(federation)
+    yield made
+    made.helm("uninstall", "--ignore-not-found")
+
+
+def test_a_new_hub_runs_jobs_only_in_its_research_namespaces(federation, release):
+    north = federation.invite("north")
+    release.install()
+    operator = release.start_operator()
+    federation.namespace = "research"
+    federation.submit("first", [north])
+    federation.wait_for("first", "Admitted", "True")
+    make(federation.hub, "/api/v1/namespaces", {"metadata": {"name": release.team}})
+    federation.namespace = release.team
+    federation.submit("heart", [north])
+
+    assert "in research" in federation.wait_for("heart", "Admitted", "False", "NamespaceNotServed")["message"]
+    for right in (("list", "secrets"), ("patch", "secrets"), ("create", "jobs"), ("patch", "configmaps")):
+        assert not any(release.may(*right, namespace) for namespace in ("kube-system", release.namespace)), right
+    assert release.missing_limits() == set()
+
+    release.type("researchNamespaces")
+    operator.stop()
+    operator = release.start_operator()
+    wait_until("its aggregator", lambda: federation.heartbeat(north) or jobs(federation.hub, release.team))
+    with pytest.raises(helm.HelmError, match=f"{release.team} has a job that has not ended"):
+        release.upgrade("--set", "researchNamespaces={research}")
+
+    # A namespace without the operator's rights stops only its own jobs, and these keep their plan.
+    before = federation.get("heart")["status"]
+    kubectl_of(federation.hub)(["delete", "rolebinding", "fedward-hub-jobs", "-n", release.team])
+    wait_until("the right is gone", lambda: not release.may("list", "secrets", release.team))
+    operator.stop()
+    release.start_operator()
+    federation.wait_for("heart", "Running", "False", "OperatorForbidden")
+    release.upgrade()
+    federation.wait_for("heart", "Running", "True")
+    after = federation.get("heart")["status"]
+    assert (after["planDigest"], after["attempt"]) == (before["planDigest"], 1)
+
+    release.helm("uninstall")
+    release.install()
+    assert release.read("configmap", "fedward-hub")["data"]["researchNamespaces"] == f"research,{release.team}"
+
+
+def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_doctor(federation, release):
+    release.install(releases.unpacked("94b1868a") / "charts/fedward-hub")
+
+    for _ in range(2):
+        release.upgrade()
+        wait_until("it may run jobs anywhere", lambda: release.may("create", "jobs", federation.namespace))
+        assert release.missing_limits() == {"AllNamespaces"}
+
+    release.type("helm upgrade")
+    assert release.missing_limits() == set()
+    wait_until("it is limited", lambda: not release.may("create", "jobs", federation.namespace))
+    assert release.may("create", "jobs", release.team)
