@@ -169,14 +169,30 @@ class Cohorts:
         A count of labels or voxels would otherwise pass `minCases`. A program may cut a validation case into slices,
         so the number that it has announced is accepted too. Scores of single cases count their own patients.
         """
-        announced = self._announced.get(token.job.uid, 0) if part == "validation" else 0
+        announced = self._announced_in(token, part)
         most = max(self._size(token, part).cases, announced)
         if not most or received.summaries.moments:
             return
+        largest = max((mean.count for mean in received.metrics.values()), default=0)
+        # Capped alone, the slices of one patient would count as much as those of all.
+        shrinks_all = token.min_cases > 1 and not announced and largest > most
         for mean in received.metrics.values():
-            if mean.count > most:
-                mean.sum *= most / mean.count
-                mean.count = most
+            count = max(1, mean.count * most // largest) if shrinks_all else most
+            if mean.count > count:
+                mean.sum *= count / mean.count
+                mean.count = count
+
+    def min_count(self, token: JobToken, part: Part = "validation", received: Report | None = None) -> int:
+        """Return the policy's `minCases` in the unit in which the trainer counts a split: patients, cases or slices.
+
+        `received` is the trainer's message with scores. Its numbers of patients are trusted up to the cohort's.
+        """
+        size = self._size(token, part)
+        if received is None or not (received.summaries.moments or received.summaries.histograms):
+            return size.count_for(token.min_cases, self._announced_in(token, part))
+        claimed = max((each.patients for each in received.summaries.moments.values()), default=0)
+        is_plausible = size.patients >= max(claimed, 1)
+        return token.min_cases if is_plausible else size.count_for(token.min_cases, claimed)
 
     def hide_departures(self, received: Report, leaving: Report, token: JobToken, part: Part) -> None:
         """Remove the exact scores from the outgoing message `leaving` if they could reveal a patient who has left.
@@ -194,6 +210,9 @@ class Cohorts:
         """Remember the model that a job has delivered, from which a later job may start."""
         if model.round > 0 and (record := self._store.record(token.job.uid)):
             self._store.write_record(record.model_copy(update={"model": model.digest.hex()}))
+
+    def _announced_in(self, token: JobToken, part: Part) -> int:
+        return self._announced.get(token.job.uid, 0) if part == "validation" else 0
 
     def _size(self, token: JobToken, part: Part) -> PartSize:
         if token.job.uid not in self._sizes:

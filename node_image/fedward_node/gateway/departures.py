@@ -9,6 +9,8 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
+import sys
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -31,6 +33,7 @@ class PartSize:
         missing: the number of cases in all splits that are deleted, unusable or held back.
         is_cohort_whole: whether all splits still have all of their patients and cases.
         cases: the number of the split's cases whose patients have not opted out.
+        cases_by_patient: the number of cases of each of these patients, the largest first; None without a cohort.
     """
 
     patients: int
@@ -38,12 +41,28 @@ class PartSize:
     missing: int
     is_cohort_whole: bool = True
     cases: int = 0
+    cases_by_patient: tuple[int, ...] | None = None
 
     @classmethod
     def of(cls, cohort: Cohort, part: Part) -> PartSize:
         has_departures = any(member.has_left and member.part == part for member in cohort.members)
         is_whole = not cohort.changes.missing and not any(member.has_left for member in cohort.members)
-        return cls(cohort.patients(part), has_departures, cohort.changes.missing, is_whole, cohort.cases(part))
+        counts = Counter(member.patient for member in cohort.members if member.part == part and not member.has_left)
+        by_patient = tuple(sorted(counts.values(), reverse=True)) if cohort.members else None
+        return cls(len(counts), has_departures, cohort.changes.missing, is_whole, counts.total(), by_patient)
+
+    def count_for(self, patients: int, total: int) -> int:
+        """Return the smallest count that takes at least this many patients, if a program counts `total` in the split.
+
+        A total above the split's cases means that the program has cut them up, as into slices. Each case is then
+        assumed to have the same number of pieces. No count is enough in a split that the cohort leaves empty.
+        """
+        if patients <= 1 or self.cases_by_patient is None:
+            return patients
+        if not self.cases:
+            return sys.maxsize
+        of_too_few = sum(self.cases_by_patient[: patients - 1])
+        return max(patients, of_too_few * max(total, self.cases) // self.cases + 1)
 
 
 class Departures:

@@ -30,7 +30,9 @@ Report = pb.Evaluation | pb.UpdateReport
 _WITHHELD = Histogram()
 
 
-def release(received: Report, leaving: Report, token: JobToken, plan: Plan, patients: int = 0) -> None:
+def release(
+    received: Report, leaving: Report, token: JobToken, plan: Plan, patients: int = 0, min_count: int = 0
+) -> None:
     """Add the summaries that the policy allows to `leaving`, and remove the means that would undo their protection.
 
     Args:
@@ -39,17 +41,18 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
         token: the job token, with the hospital's limits.
         plan: the job.
         patients: the number of evaluated patients according to the job's cohort; 0 if unknown.
+        min_count: what `minCases` amounts to in the trainer's counts, if these are not of patients.
 
     Raises:
         RefusedError: BAD_METRICS.
     """
     allowance = Allowance.of_token(token, plan)
-    min_cases = token.min_cases
+    min_cases = max(token.min_cases, min_count)
     given = Summaries.read(received.summaries)
     given.check(received.metrics)
     is_test = isinstance(leaving, pb.Evaluation) and leaving.test
     label_check = released_evidence(given.label_check, allowance, plan)
-    if is_small_group(patients, min_cases):
+    if is_small_group(patients, token.min_cases):
         _replace_scores(leaving, {}, Summaries(label_check=label_check))
         return
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
@@ -100,6 +100,8 @@ class Outgoing:
         hello = egress.hello(received, self._token.min_cases)
         if self._cohorts is not None:
             self._cohorts.announce(self._token, received.validation_cases)
+            if is_small_group(hello.validation_cases, self._cohorts.min_count(self._token)):
+                hello.validation_cases = 0
         is_secret = self._allowance.is_masked or self._token.hides_training_cases
         if is_secret or is_small_group(self._patients("training"), self._token.min_cases):
             hello.training_cases = 0
@@ -145,11 +147,13 @@ class Outgoing:
     async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
         cases = take_cases(received, self._allowance)
         part: Part = "test" if received.test else "validation"
+        min_count = self._token.min_cases
         if self._cohorts is not None:
             self._cohorts.cap_counts(received, self._token, part)
-        evaluation = egress.evaluation(received, self._token.min_cases, self._plan.evaluation.most_metrics)
+            min_count = self._cohorts.min_count(self._token, part, received)
+        evaluation = egress.evaluation(received, min_count, self._plan.evaluation.most_metrics)
         patients = self._patients(part)
-        evaluations.release(received, evaluation, self._token, self._plan, patients)
+        evaluations.release(received, evaluation, self._token, self._plan, patients, min_count)
         if self._request != _Request(evaluation.model_digest, evaluation.test):
             _log.warning("dropped an evaluation that the hub did not request")
             return None
@@ -164,7 +168,8 @@ class Outgoing:
             spent["reported_spent_epsilon"] = await self._noisy.spent_by_patients(self._token)
         elif evaluation.test and self._allowance.subgroups and self._subgroups is not None:
             single = received.summaries.cases
-            await asyncio.to_thread(self._subgroups.add, evaluation, single, self._allowance, self._plan)
+            allowance = replace(self._allowance, min_cases=min_count)
+            await asyncio.to_thread(self._subgroups.add, evaluation, single, allowance, self._plan)
         if self._cohorts is not None:
             self._cohorts.hide_departures(received, evaluation, self._token, part)
         await self._audit.write(

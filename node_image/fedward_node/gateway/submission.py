@@ -146,11 +146,13 @@ class Submissions:
         check_sender(token, part.header.job, part.header.site)
         allowance = Allowance.of_token(token, plan)
         cases = take_cases(part.header.report, allowance)
+        min_count = token.min_cases
         if self._cohorts is not None:
             self._cohorts.cap_counts(part.header.report, token)
-        header = egress.header(part.header, token.min_cases, plan.evaluation.most_metrics)
+            min_count = self._cohorts.min_count(token, "validation", part.header.report)
+        header = egress.header(part.header, min_count, plan.evaluation.most_metrics)
         validated = self._cohorts.patients(token, "validation") if self._cohorts else 0
-        evaluations.release(part.header.report, header.report, token, plan, validated)
+        evaluations.release(part.header.report, header.report, token, plan, validated, min_count)
         loss = egress.privacy_loss(part.header)
         if not allowance.has_updates:
             raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")

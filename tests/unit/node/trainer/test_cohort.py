@@ -3,7 +3,7 @@
 import hashlib
 import itertools
 import shutil
-from dataclasses import replace
+from dataclasses import asdict, replace
 
 import pytest
 from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, save
@@ -15,11 +15,12 @@ from fedward_imaging.datasets.dataset import load
 from fedward_imaging.survey import survey
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.session import GatewayClient
-from fedward_protocol.datasets.cohort import KEY_FILE, Cohort
+from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, Member
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Data, JobIdentity
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.wire import federation_pb2 as pb
 
 NAMES = [f"Müller{number:02}" for number in range(25)]
@@ -272,3 +273,63 @@ async def test_the_labels_of_one_case_do_not_pass_for_enough_cases(site, hub, ma
     assert (await hub.receive("hello")).validation_cases == 0
     await site.submit(make_update(), min_cases=5)
     assert not hub.headers[0].report.metrics
+
+
+def keep_cohort(site, part, cases):
+    """Store a cohort of ten training patients, and of patients with these numbers of cases in one more split."""
+    sizes = [("training", 1)] * 10 + [(part, count) for count in cases]
+    members = [
+        Member(f"{patient:08x}{case:08x}", f"{patient:016x}", own)
+        for patient, (own, count) in enumerate(sizes)
+        for case in range(count)
+    ]
+    chunk = pb.Chunk(data=Cohort(members=tuple(members)).to_json())
+    return site.stub().KeepCohort(iter([chunk]), metadata=site.metadata())
+
+
+@pytest.mark.parametrize("names_patients", [False, True])
+@pytest.mark.parametrize(
+    ("cases", "announced", "count", "min_cases", "released"),
+    [
+        ([1] * 10, 100, 10, 5, None),  # the ten slices of one patient
+        ([1] * 10, 100, 50, 5, 50),
+        ([1] * 10, 100, 90, 5, 100),  # all but one patient
+        ([1] * 10, 100, 10, 0, 10),
+        ([1] * 10, 10, 5, 5, 5),
+        ([9] + [1] * 9, 18, 9, 5, None),  # the nine scans of one patient
+        ([9] + [1] * 9, 18, 18, 5, 18),
+        ([], 100, 100, 5, None),
+        ([], 100, 100, 0, 100),
+    ],
+)
+async def test_a_count_above_the_cohorts_does_not_pass_for_more_patients(
+    site, hub, make_update, cases, announced, count, min_cases, released, names_patients
+):
+    await keep_cohort(site, "validation", cases)
+    (await site.connect(site.hello(validation_cases=announced), min_cases=min_cases)).cancel()
+    update = make_update()
+    report = update.header.report
+    for name, own in {"dice": announced, "recall": count}.items():
+        report.metrics[name].CopyFrom(pb.MeanMetric(sum=own / 2, count=own))
+        if names_patients:  # each slice as a patient of its own
+            report.summaries.moments[name].CopyFrom(pb.Moments(**asdict(Moments(own, own, own / 2, own / 4, own / 8))))
+
+    await site.submit(update, min_cases=min_cases)
+
+    sent = hub.headers[0].report.metrics
+    assert (sent["recall"].count if "recall" in sent else None) == released
+    has_enough = len(cases) >= min_cases
+    assert ("dice" in sent, (await hub.receive("hello")).validation_cases) == (has_enough, announced * has_enough)
+
+
+async def test_the_slices_of_one_test_patient_do_not_pass_for_enough_patients(site, hub):
+    site.plan = site.plan.model_copy(update={"data": DATA})
+    await keep_cohort(site, "test", [1] * 10)
+    call = await site.connect(min_cases=5)
+    hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=pb.ModelRef(digest=MODEL), test=True)))
+    await call.read()
+    slices = {"dice": pb.MeanMetric(sum=70, count=100), "recall": pb.MeanMetric(sum=7, count=10)}
+    await call.write(pb.SiteMessage(evaluation=pb.Evaluation(model_digest=MODEL, test=True, metrics=slices)))
+    sent = (await hub.receive("evaluation")).metrics
+    call.cancel()
+    assert {name: (mean.sum, mean.count) for name, mean in sent.items()} == {"dice": (pytest.approx(7), 10)}
