@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from fedward_autoconfig.channels import are_shared
 from fedward_cli.records import DataWarning
+from fedward_cli.records.preparation import common_statement
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed, solved_by
 from fedward_protocol.datasets.statistics import Statistics
@@ -35,10 +36,9 @@ def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
     """
     groups: dict[tuple[str, str, str], list[Finding]] = {}
     for each in findings:
-        groups.setdefault((each.warning.code, each.warning.statement or each.warning.message, each.hint), []).append(
-            each
-        )
-    for (code, statement, hint), group in groups.items():
+        groups.setdefault((*each.warning.fact, each.hint), []).append(each)
+    for (code, _, hint), group in groups.items():
+        statement = common_statement([each.warning for each in group])
         sites = tuple(dict.fromkeys(site for each in group for site in each.warning.sites))
         warning = DataWarning(code=code, sites=sites, message=statement, remedy=group[0].warning.remedy if hint else "")
         yield str(Finding(warning, tuple(case for each in group for case in each.cases), hint))

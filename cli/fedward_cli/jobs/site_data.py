@@ -140,5 +140,6 @@ def _findings(site: str, notices: list[Notice], *, are_skipped: bool = False) ->
             statement=notice.message,
             skipped=count if are_skipped else 0,
             affected=0 if are_skipped else count,
+            alternatives=notice.alternatives,
         )
         yield Finding(warning, notice.cases, notice.setting)

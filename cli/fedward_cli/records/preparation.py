@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from pydantic import Field
 
 from fedward_cli.records.files import CONFIGURATION, WARNINGS, Count, Record, parse
+from fedward_protocol.datasets.comparison import any_of
 
 
 class DataWarning(Record):
@@ -21,6 +23,19 @@ class DataWarning(Record):
     """The message without its number of cases, which is in `skipped` or `affected`; empty in older files."""
     skipped: Count = 0
     affected: Count = 0
+    alternatives: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
+    """The statements that `statement` joins, if each affected case has only some of them."""
+
+    @property
+    def fact(self) -> tuple[str, str]:
+        """The key under which the warnings of several sites are shown as one."""
+        return self.code, "" if self.alternatives else self.statement or self.message
+
+
+def common_statement(warnings: Sequence[DataWarning]) -> str:
+    """Return one statement for warnings that have the same `fact`."""
+    first = warnings[0]
+    return any_of(part for each in warnings for part in each.alternatives) or first.statement or first.message
 
 
 class Warnings(Record):

@@ -165,6 +165,7 @@ class Notice:
 
     Attributes:
         setting: the line of dataset.json, or the files, that the remedy refers to.
+        alternatives: the statements that `message` joins, if each of the cases has only some of them.
     """
 
     code: str
@@ -173,6 +174,7 @@ class Notice:
     remedy: str
     cases: tuple[str, ...] = ()
     setting: str = ""
+    alternatives: tuple[str, ...] = ()
 
 
 def notice_about(

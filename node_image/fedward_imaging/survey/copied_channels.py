@@ -20,7 +20,7 @@ def equal_channels(image: NDArray[np.float32]) -> tuple[tuple[int, int], ...]:
 def describe_copies(names: Sequence[str], equal: Iterable[tuple[int, int]]) -> list[str]:
     """Name each pair of equal channels, unless both are colours: a stain or a tint may leave those equal."""
     return [
-        f"channels {names[one]} and {names[other]} are the same image"
+        f"channels {' and '.join(sorted((names[one], names[other])))} are the same image"
         for one, other in equal
         if colour_index(names[one]) is None or colour_index(names[other]) is None
     ]

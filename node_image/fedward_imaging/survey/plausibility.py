@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import compress
 
 import numpy as np
@@ -14,7 +15,7 @@ from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults
 from fedward_imaging.survey.measurements import Channel, Measurement, Scale
 from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
-from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO, listed, per_axis
+from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO, any_of, listed, per_axis
 from fedward_protocol.datasets.notices import NoticeCode
 
 _NOT_HOUNSFIELD = {
@@ -89,9 +90,10 @@ def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
 
 def _copied_channels(channels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
     copies = [describe_copies(channels, case.measurement.equal_channels) for case in cases]
-    message = listed(sorted(set().union(*copies)), separator=", or ")
+    pairs = tuple(sorted(set().union(*copies)))
     remedy = "Export the missing sequence. If there is none, delete the copy: a segmentation job can do without it."
-    yield from _about(list(compress(cases, copies)), NoticeCode.CHANNEL_COPIED, message, remedy)
+    for notice in _about(list(compress(cases, copies)), NoticeCode.CHANNEL_COPIED, any_of(pairs), remedy):
+        yield replace(notice, alternatives=pairs)
 
 
 def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[Notice]:

@@ -86,6 +86,11 @@ def listed(names: Iterable[str], most: int = 5, separator: str = ", ") -> str:
     return shown if len(everything) <= most else f"{shown} and {len(everything) - most} more"
 
 
+def any_of(statements: Iterable[str]) -> str:
+    """Join statements of which at least one holds, each once and in alphabetical order."""
+    return listed(sorted(set(statements)), separator=", or ")
+
+
 def per_axis(numbers: Iterable[float]) -> str:
     """Format a spacing or size: 0.7 × 0.7 × 5."""
     return " × ".join(f"{number:g}" for number in numbers)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.records import DataWarning, Finding, Result
+from fedward_cli.records.preparation import common_statement
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
@@ -58,15 +59,15 @@ def of_warnings(warnings: Sequence[DataWarning]) -> Iterator[Finding]:
     """Convert data warnings to findings, and merge those that differ only in their site and their number of cases."""
     groups: dict[tuple[str, str, str], list[DataWarning]] = {}
     for warning in warnings:
-        groups.setdefault((warning.code, warning.statement or warning.message, warning.remedy), []).append(warning)
-    for (code, statement, remedy), group in groups.items():
+        groups.setdefault((*warning.fact, warning.remedy), []).append(warning)
+    for (code, _, remedy), group in groups.items():
         counts = {"skipped": sum(each.skipped for each in group), "affected": sum(each.affected for each in group)}
         effects = [f"{plural(count, 'case')} {effect}" for effect, count in counts.items() if count]
         yield Finding(
             code=code,
             severity="note" if code in _NOTES else "warning",
             sites=tuple(dict.fromkeys(site for each in group for site in each.sites)),
-            message=sentence("; ".join([statement, *effects])),
+            message=sentence("; ".join([common_statement(group), *effects])),
             remedy=remedy,
         )
 
