@@ -111,7 +111,8 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     samples = draft.training_samples(pool.sites.values())
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
     if _has_sparse_vector(draft):
-        _choose_logit_scale(draft, sparse_vector.LOGIT_SCALE)
+        if draft.get("model.initial") is None:  # another factor would change the earlier model's predictions
+            _choose_logit_scale(draft, sparse_vector.LOGIT_SCALE)
         recipe = replace(recipe, decay="constant", rounds=sparse_vector.ROUNDS, round_steps=1, prefers_epochs=False)
     elif draft.is_quick and _uses_muon(draft):
         longest = _affordable_steps(draft, geometry) / _MOMENTUM_ROUNDS
@@ -166,7 +167,8 @@ def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
 
 
 def _has_sparse_vector(draft: Draft) -> bool:
-    return _starts_from_mobilenet(draft) and sparse_vector.suits_sparse_vector(draft)
+    has_mobilenet = _starts_from_mobilenet(draft) or sparse_vector.continues_mobilenet(draft)
+    return has_mobilenet and sparse_vector.suits_sparse_vector(draft)
 
 
 def _choose_logit_scale(draft: Draft, scale: int) -> None:
@@ -262,11 +264,11 @@ def _starts_from_mobilenet(draft: Draft) -> bool:
 def _uses_muon(draft: Draft) -> bool:
     """Return whether the job trains with the optimiser Muon.
 
-    That is so if it starts from a pretrained MobileNetUNet, names no other optimiser, and adds no noise to its updates
-    except through the sparse-vector filter `svt`.
+    That is so if it names no other optimiser, and either starts from a pretrained MobileNetUNet without noise in its
+    updates, or has the settings for the sparse-vector filter `svt`.
     """
     is_open = draft.get("training.optimizer.name") in (None, "Muon")
-    return is_open and _starts_from_mobilenet(draft) and (not draft.has_noise or _has_sparse_vector(draft))
+    return is_open and (_has_sparse_vector(draft) or (_starts_from_mobilenet(draft) and not draft.has_noise))
 
 
 def _narrowing(draft: Draft) -> float:

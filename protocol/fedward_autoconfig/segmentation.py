@@ -19,7 +19,7 @@ from fedward_autoconfig.resolution import ceiling_warning, state_ceilings
 from fedward_autoconfig.schedule import choose_schedule
 from fedward_autoconfig.settings import Settings
 from fedward_autoconfig.slices import choose_fitted_windows, choose_mirrored_prediction, choose_slices, uses_slices
-from fedward_autoconfig.sparse_vector import secure_average_warning, small_clip_warning
+from fedward_autoconfig.sparse_vector import small_clip_warning, untuned_warning
 from fedward_protocol import probe
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan, metric_name, needed_metrics
@@ -96,7 +96,7 @@ def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[s
         yield too_coarse
     yield from growth_cautions(plan, sites)
     yield from small_clip_warning(plan)
-    yield from secure_average_warning(plan)
+    yield from untuned_warning(plan)
 
 
 def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistics]) -> bool:

@@ -16,6 +16,7 @@ from fedward_autoconfig.draft import Draft
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import FedAvg, FedAvgM, Plan, SparseVector
 from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
+from fedward_protocol.plan.model import MOBILENET_UNET
 
 ROUNDS = 60
 """The number of rounds. Each has noise of its own, so many short rounds average it out better than a few long ones."""
@@ -36,13 +37,20 @@ _NEEDED = (Capability.MOBILENET, Capability.LOGIT_SCALE, Capability.UPDATE_RMS, 
 def suits_sparse_vector(draft: Draft) -> bool:
     """Return whether a job can use the training settings that are tuned for the sparse-vector filter `svt`.
 
-    It must be a quick job from pretrained weights, with `svt` as its only filter and without DP-SGD. Its aggregation
-    must be FedAvgM or unset, and its sites must support the settings.
+    It must be a quick job from pretrained weights or from a MobileNetUNet in `model.initial`, with `svt` as its only
+    filter and without DP-SGD. Its aggregation must be FedAvgM or unset, and its sites must support the settings.
     """
-    is_open = draft.get("aggregation.algorithm") in (None, "FedAvgM") and draft.get("model.initial") is None
-    is_available = draft.has_pretrained and all(map(draft.can_use, _NEEDED))
+    is_open = draft.get("aggregation.algorithm") in (None, "FedAvgM")
+    has_weights = draft.has_pretrained if draft.get("model.initial") is None else continues_mobilenet(draft)
+    is_available = has_weights and all(map(draft.can_use, _NEEDED))
     is_alone = draft.filters == {"svt"} and len(draft.get("privacy.filters")) == 1 and not draft.is_private
     return is_alone and draft.is_quick and is_open and is_available
+
+
+def continues_mobilenet(draft: Draft) -> bool:
+    """Return whether a job trains a MobileNetUNet from the weights of `model.initial`."""
+    has_initial = draft.get("model.initial") is not None
+    return has_initial and draft.get("model.network.name") == MOBILENET_UNET and not draft.only_evaluates
 
 
 def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> None:
@@ -50,7 +58,7 @@ def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> N
 
     `samples` holds each site's number of training cases.
     """
-    reason = "noise would ruin the statistics of batch normalisation, so they keep their pretrained values"
+    reason = "noise would ruin the statistics of batch normalisation, so they keep their first values"
     draft.choose("model.trainable", ["*.weight", "*.bias"], reason)
     rule: dict[str, Any] = draft.get("privacy.filters")[0]
     if rule.get("clip") is None:
@@ -84,6 +92,36 @@ def small_clip_warning(plan: Plan) -> Iterator[str]:
                 )
 
 
+def untuned_warning(plan: Plan) -> Iterator[str]:
+    """Warn if an automatic job has the filter `svt`, but lacks some or all of the settings that are tuned for it."""
+    filters = [each.name for each in plan.privacy.filters]
+    network = plan.model.network
+    if "svt" not in filters or network is None or not plan.rounds.count:
+        return
+    if plan.training.update_rms:
+        scale = network.args.get("logit_scale", 1)
+        if plan.model.initial and network.name == MOBILENET_UNET and scale != LOGIT_SCALE:
+            yield Advice(
+                f"model.initial has a logit_scale of {scale}, but the settings for the filter svt are tuned for "
+                f"{LOGIT_SCALE}, so the noise may cost more than the training gains",
+                "compare the scores with those of model.initial, or train a new model with the filter",
+            )
+        return
+    if plan.model.initial and network.name != MOBILENET_UNET:
+        remedy = f"they exist only for a {MOBILENET_UNET}, and model.initial is a {network.name}, so train a new model"
+    elif len(filters) > 1 or plan.training.differential_privacy:
+        remedy = "make svt the only filter of a job without differential privacy"
+    elif isinstance(plan.aggregation, FedAvg) and plan.aggregation.is_secure:
+        yield from secure_average_warning(plan)
+        return
+    else:
+        remedy = (
+            f"they need the effort quick, a pretrained {MOBILENET_UNET}, no aggregation but FedAvgM, no own image, and "
+            "version 0.6 at all sites"
+        )
+    yield Advice("the job lacks the settings for the filter svt, so the model will probably learn little", remedy)
+
+
 def secure_average_warning(plan: Plan) -> Iterator[str]:
     """Warn if a job combines the filter `svt` with secure FedAvg, whose updates the filter's noise will drown.
 
@@ -92,7 +130,7 @@ def secure_average_warning(plan: Plan) -> Iterator[str]:
     """
     has_only_svt = [each.name for each in plan.privacy.filters] == ["svt"] and not plan.training.differential_privacy
     is_secure_average = isinstance(plan.aggregation, FedAvg) and plan.aggregation.is_secure
-    if has_only_svt and is_secure_average and plan.rounds.count and not plan.model.initial:
+    if has_only_svt and is_secure_average and plan.rounds.count:
         yield Advice(
             "with FedAvg, the default of secure aggregation, the filter svt will probably drown the updates in noise",
             "set aggregation.algorithm to FedAvgM, for which an automatic job at quick effort adapts its training",

@@ -11,6 +11,7 @@ from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError, configured
 from fedward_protocol.plan import Plan
 
+SVT = {"filters": [{"name": "svt"}]}
 PRIVATE = {"differentialPrivacy": {"targetEpsilon": 8}}
 
 
@@ -56,3 +57,38 @@ def test_an_external_site_that_lacks_a_sequence_needs_channel_dropout():
     with pytest.raises(UnresolvableError, match=r"east has no channel t2f.*channelDropout"):
         configure()
     assert configure(channelDropout=0.15).spec.data.modalities == ("t1n", "t2f")
+
+
+@pytest.mark.parametrize("new_labels", [(), ("cyst",)])
+@pytest.mark.parametrize(("before", "warned"), [({"privacy": SVT}, 0), ({}, 1)])
+def test_a_continued_job_gets_the_settings_for_svt_but_keeps_its_network(before, warned, new_labels):
+    earlier = trained(PICTURES, **before)
+    data = site((300, 200), channels=("image",), labels=("liver", "tumour", *new_labels))
+
+    plan, warnings = planned(data, earlier, privacy=SVT)
+
+    def settings(plan):
+        training = {"update_rms": True, "weight_cap": True, "local_steps": True, "optimizer": {"name", "schedule"}}
+        sections = {"privacy": True, "aggregation": True, "rounds": {"count"}, "model": {"trainable"}}
+        return plan.model_dump(include=sections | {"training": training})
+
+    assert plan.training.update_rms
+    assert settings(plan) == settings(planned(data, privacy=SVT)[0])
+    assert plan.model.network.args.get("logit_scale") == earlier.plan.model.network.args.get("logit_scale")
+    assert ["logit_scale" in each for each in warnings if "svt" in each] == [True] * warned
+
+
+@pytest.mark.parametrize(
+    ("data", "given", "cause"),
+    [
+        (site(), {}, "DynUNet"),
+        (PICTURES, {"privacy": {"filters": [{"name": "svt"}, {"name": "normClip", "maxNorm": 1}]}}, "only filter"),
+        (PICTURES, {"aggregation": {"algorithm": "FedAvg"}}, "FedAvgM"),
+        (PICTURES, {"versions": ["0.5.0"]}, "0.6"),
+        (PICTURES, {"rounds": {"count": 0}}, None),
+    ],
+)
+def test_a_continued_job_that_trains_without_the_settings_for_svt_gets_a_warning(data, given, cause):
+    plan, warnings = planned(data, trained(data), **{"privacy": SVT} | given)
+    assert plan.training.update_rms is None
+    assert [cause in each for each in warnings if "svt" in each] == [True] * bool(cause)
