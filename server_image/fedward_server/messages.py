@@ -8,6 +8,7 @@ from typing import cast
 
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
+from fedward_protocol.privacy.required_filters import FILTERS_ADDED, added_filter_warning
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.scores.summaries import Summaries
@@ -336,6 +337,10 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
             status.update_verdicts.add(
                 reason=each.code, statement=each.statement, remedy=each.remedy, rounds=each.rounds
             )
+    release = site.part.update.release if site.part else None
+    if release and (added := added_filter_warning(state.plan, release.filters)):
+        statement, remedy = (f"{each[0].upper()}{each[1:]}." for each in (added.statement, added.remedy))
+        status.update_verdicts.add(reason=FILTERS_ADDED, statement=statement, remedy=remedy, rounds=1)
     if connection.progress is not None:
         status.progress.CopyFrom(connection.progress)
     return status

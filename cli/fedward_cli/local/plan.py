@@ -26,8 +26,10 @@ from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.plan.applicability import fields_ignored_by_bundles
+from fedward_protocol.privacy.required_filters import added_filter_warning
 from fedward_protocol.privacy.utility import can_be_estimated, filter_warning, learning_warning
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
@@ -94,6 +96,7 @@ def caveats(job: JobFile) -> Iterator[str]:
     elif job.job.spec.training.penalties and not job.needs_hub:
         yield from (f"warning: {each}" for each in _filter_warnings(job, job.plan()))
     if not job.needs_hub:
+        yield from (f"warning: {each}" for each in _added_filter_warnings(job, job.plan()))
         yield from (f"warning: {each}" for each in privacy_warnings(job, job.plan(), job.site_data))
         yield from (f"warning: {each}" for each in subgroup_warnings(job, job.plan()))
         yield from (f"warning: {each}" for each in memory_warnings(job, job.plan()))
@@ -124,6 +127,16 @@ def _filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
     required = [rule for policy in policies for rule in policy.spec.privacy.required_filters]
     if warning := filter_warning(plan, [*plan.privacy.filters, *required]):
         yield warning
+
+
+def _added_filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
+    """Warn of the sites' required filters. In a run, the aggregator reports them."""
+    sites: dict[str, list[str]] = {}
+    for site, policy in job.policies.items():
+        applied = [each.name for each in (*plan.privacy.filters, *policy.spec.privacy.required_filters)]
+        if site in plan.training_sites and (warning := added_filter_warning(plan, applied)):
+            sites.setdefault(warning, []).append(site)
+    yield from (f"{listed(names)}: {warning}" for warning, names in sites.items())
 
 
 def _missing_packages(job: JobFile) -> str | None:

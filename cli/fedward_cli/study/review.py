@@ -15,6 +15,7 @@ from fedward_cli.study.subject import Subject
 from fedward_cli.tasks import commands_of
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.plan import Plan
+from fedward_protocol.privacy.required_filters import added_filter_warning
 from fedward_protocol.privacy.utility import filter_warning, learning_warning
 
 Row = first_sheet.Row
@@ -276,6 +277,8 @@ def _warnings_about_learning(subject: Subject, account: Account) -> Iterator[str
             yield f"If the other sites have as many patients as yours, {warning}."
     if warning := filter_warning(plan, account.allowance.filters):
         yield f"With the filters that run at your site, {warning}."
+    if added := added_filter_warning(plan, [each.name for each in account.allowance.filters]):
+        yield f"Let the researcher know that {added.statement}."
 
 
 def _listed(names: Sequence[str], separator: str = ", ") -> str:

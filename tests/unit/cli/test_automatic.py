@@ -7,17 +7,23 @@ from tests.unit.cli.scans import LABELS, write_site
 from tests.unit.cli.test_models import keep
 from tests.unit.imaging.segmentation.factories import published
 from tests.unit.imaging.survey import sites
+from tests.unit.imaging.survey.test_mask_faults import ball, ct
 from tests.unit.node.trainer import program_agent as agent
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
+from fedward_cli.jobs.findings import in_brief
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.plan import caveats, notes
 from fedward_cli.local.preparation import estimated_preparation
+from fedward_cli.records import WARNINGS, Warnings, write_record
 from fedward_cli.report.findings import findings_of
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import Subject
+from fedward_operator.api.job import Resources
 from fedward_protocol.plan import Training
 from fedward_protocol.pretrained import RESNET_18
 
@@ -200,3 +206,41 @@ def test_a_job_continues_from_the_network_that_an_automatic_job_delivered(tmp_pa
     job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
 
     assert configure_job(job, print).plan().model.network == first.model.network
+
+
+def test_copied_channels_are_one_finding_although_the_sites_have_copied_different_ones(tmp_path):
+    names = {"north": ["t1n", "t2f", "t2w"], "south": ["t2w", "t2f", "t1n"]}
+    copies = {"north": {"00": "t2f"}, "south": {"00": "t2f", "01": "t2w"}}
+    for site, channels in names.items():
+        for case in ("00", "01", "02", "03"):
+            for index, name in enumerate(channels):
+                source = "t1n" if copies[site].get(case) == name else name
+                scan = ct(f"{site} {case} {source}", ball(case)) + 1000
+                sites.save(tmp_path / site / f"imagesTr/{case}_000{index}.nii", scan)
+            sites.save(tmp_path / site / f"labelsTr/{case}.nii", ball(case))
+        sites.describe(tmp_path / site, channel_names=channels, labels={"ball": 1})
+    job = load_job(None, (), {site: tmp_path / site for site in names}, spec=sourceless_spec(tmp_path / "out"))
+    found = [each for each in survey_sites(job, print).findings if each.warning.code == "ChannelCopied"]
+    write_record(tmp_path / WARNINGS, Warnings(warnings=[each.warning for each in found]))
+
+    (finding,) = [each for each in findings_of(runs.result(), tmp_path) if each.code == "ChannelCopied"]
+    (line,) = in_brief(found)
+
+    assert finding.sites == ("north", "south")
+    for text in (finding.message, line):
+        assert [text.count(each) for each in ("t1n and t2f", "t1n and t2w", "same image")] == [1, 1, 2]
+
+
+def test_plan_and_review_name_a_required_filter_that_works_against_the_job(good, write):
+    path = write(good.replace("{name: normClip, maxNorm: 5}", "{name: svt}"))
+    for site in ("north", "south"):
+        (path.parent / "data" / site).mkdir(parents=True)
+    job = load_job(path)
+
+    def is_named(line):
+        return "requiredFilters add svt" in line
+
+    assert [line.split(": ")[1] for line in filter(is_named, caveats(job))] == ["south"]
+    for site, rules in job.policies.items():
+        found = review(Subject(job.plan(), site, rules.spec, None, Resources(), "waits for your approval"))
+        assert any(map(is_named, found.warnings)) == (site == "south")

@@ -2,19 +2,20 @@
 
 import itertools
 import math
+from dataclasses import replace
 
 import numpy as np
 import pytest
 from tests.unit.server.aggregator_bench import PLAN, update, update_arrived
 
-from fedward_protocol.plan import Krum, Model, Network
+from fedward_protocol.plan import Krum, Model, Network, Privacy, SparseVector, Training
 from fedward_protocol.tensors import TensorFile, encode_update, write_tensors
 from fedward_server import events
 from fedward_server.aggregation import aggregate_round
 from fedward_server.messages import History, job_status
 from fedward_server.models import Models
 from fedward_server.screening import Conduct, norm_of, screen, trained_tensors
-from fedward_server.state import apply, begin, replay
+from fedward_server.state import Part, Site, apply, begin, replay
 
 
 def sent(norm, *filters, epsilon=0.0, **changes):
@@ -153,3 +154,33 @@ async def test_the_first_round_goes_on_without_an_absurd_update_and_its_site_is_
     east, north, _, _ = itertools.chain.from_iterable(map(History().add, history))
     assert (east.site_round.weight, east.site_round.measure.cosine) == pytest.approx((0.5, 1))
     assert (north.site_round.weight, north.site_round.measure.is_refused) == (0, True)
+
+
+SVT = SparseVector(name="svt")
+MUON = {"optimizer": {"name": "Muon"}}
+
+
+@pytest.mark.parametrize(
+    ("training", "own", "applied", "named"),
+    [
+        ({"updateRms": 0.03}, (SVT,), ("svt",), None),
+        ({"updateRms": 0.03}, (SVT,), ("exclude", "svt", "exclude"), None),
+        ({"updateRms": 0.03}, (SVT,), ("svt", "svt"), "svt"),
+        ({"updateRms": 0.03}, (SVT,), ("svt", "normClip"), "normClip"),
+        ({"updateRms": 0.03}, (), ("svt",), None),
+        (MUON, (), ("percentile",), "percentile"),
+        (MUON, (), ("normClip",), None),
+        ({}, (), ("svt",), "svt"),
+    ],
+)
+def test_a_required_filter_that_works_against_the_jobs_settings_is_named(bench, training, own, applied, named):
+    changes = {"training": Training.model_validate(training), "privacy": Privacy(filters=own)}
+    state = begin(bench.plan.model_copy(update=changes | {"model": Model(network=Network())}))
+    part = Part(update_arrived("north", **sent(1, *applied)), share=1, opened_at=0)
+    state = replace(state, sites={**state.sites, "north": Site(part=part)})
+
+    status = job_status(state, bench.job.connections, 0)
+
+    verdicts = [(site.name, each) for site in status.sites for each in site.update_verdicts]
+    found = [(name, each.reason, f"add {named} " in each.statement) for name, each in verdicts]
+    assert found == [("north", "FiltersAdded", True)] * bool(named)

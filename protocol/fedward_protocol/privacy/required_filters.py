@@ -1,0 +1,42 @@
+"""Find the filters of a hospital's policy that work against a job's training settings, which were chosen without them.
+
+Only the filters' names are used, because a gateway reports nothing else of them to the hub.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from fedward_protocol.advice import Advice
+from fedward_protocol.classifier import has_exact_head
+from fedward_protocol.plan import Plan
+
+FILTERS_ADDED = "FiltersAdded"
+
+
+def added_filter_warning(plan: Plan, applied: Iterable[str]) -> Advice | None:
+    """Return a warning if a site adds a filter with which a built-in task may learn much less.
+
+    `applied` names all filters that run at the site, those of the job included.
+    """
+    if not (plan.model.is_built_in and plan.rounds.count) or has_exact_head(plan):
+        return None
+    own: Counter[str] = Counter(each.name for each in plan.privacy.filters)
+    added = Counter(applied) - own
+    harmful = sorted(added.keys() & _harmful_to(plan, has_svt="svt" in own))
+    if not harmful:
+        return None
+    return Advice(
+        f"the hospital's requiredFilters add {' and '.join(harmful)} to the job's filters, which the training settings "
+        "do not allow for, so the model may learn less",
+        "ask the hospital for the bounds and adapt the job to them, or agree on one filter that only the job names",
+    )
+
+
+def _harmful_to(plan: Plan, *, has_svt: bool) -> set[str]:
+    if plan.training.update_rms:
+        # Without svt in the job, somebody has set the size of the updates by hand, for a site's filter.
+        return {"svt", "percentile", "gaussianNoise", "normClip"} if has_svt else set()
+    # The rules choose Muon only without noise, and adapt the server's rate only to the job's own percentile.
+    return {"svt", "percentile", "gaussianNoise"} if plan.training.optimizer.name == "Muon" else {"svt"}
