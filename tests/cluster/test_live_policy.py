@@ -6,7 +6,7 @@ import json
 import pytest
 import yaml
 from hack.federation.commands import run_kubectl
-from hack.federation.helm import CHARTS, VALUES, HelmError, run, tool
+from hack.federation.helm import CHARTS, KIND_UNKNOWN, VALUES, HelmError, run, tool
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import wait_until
@@ -111,6 +111,25 @@ def test_every_change_of_the_values_takes_effect(site):
     site.run("uninstall")
     site.apply(STRICT)
     assert site.terms() == (20, 8, []), "the policy that was kept does not outlast a new installation"
+
+
+@pytest.mark.parametrize("site", ["helm3"], indirect=True)
+def test_an_upgrade_completes_an_installation_whose_kind_was_offered_too_late(site):
+    # Another definition holds the kind's short name, which keeps the API server from offering the kind.
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    names = {"kind": "Obstacle", "plural": "obstacles", "shortNames": ["spol"]}
+    spec = {"group": "fedward.io", "scope": "Namespaced", "names": names, "versions": [version]}
+    definition = {"metadata": {"name": "obstacles.fedward.io"}, "spec": spec}
+    site.plane.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    wait_until("the name is taken", lambda: "fedward.io/v1" in site.kubectl(["api-versions"]))
+    with pytest.raises(HelmError, match=KIND_UNKNOWN):
+        site.apply(STRICT)
+
+    site.kubectl(["delete", "crd", "obstacles.fedward.io"])
+    wait_until("the kind is offered", lambda: "SitePolicy" in site.kubectl(["get", "--raw=/apis/fedward.io/v1alpha1"]))
+    site.apply(STRICT)
+    assert site.terms() == (20, 8, [])
+    assert not site.differences()
 
 
 @pytest.mark.parametrize("then", ["helm3", "helm"])
