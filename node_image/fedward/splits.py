@@ -62,10 +62,12 @@ def identifiers(values: Iterable[Any], what: str) -> list[str]:
 
 
 def divide(cases: list[T], patients: list[str], job: Job) -> Split[T]:
-    """Divide cases as the built-in task does.
+    """Divide cases by patient into training, validation and test, by the same rules as the built-in tasks.
+
+    `patients` names the patient of each case.
 
     Raises:
-        RefusedError: there is no case, or not one patient for each.
+        RefusedError: `cases` is empty, or `patients` does not have one entry for each case.
     """
     return by_part(cases, parts_of(cases, patients, job))
 

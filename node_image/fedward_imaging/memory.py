@@ -30,7 +30,7 @@ def memory_within_limit() -> int:
 
 
 def available_memory() -> int:
-    """Return the bytes that this process can still take, of the machine and within its container's limit."""
+    """Return the bytes that this process can still allocate, given the free memory and any container limit."""
     with contextlib.suppress(OSError, ValueError):
         return min(memory_within_limit(), 1024 * _number_after("MemAvailable:", Path("/proc/meminfo")))
     return memory_within_limit()
@@ -52,7 +52,10 @@ def share_among(processes: int) -> dict[str, str]:
 
 
 class Budget:
-    """Limits the total memory that threads reserve at one time. A reservation above the whole budget runs alone."""
+    """Limits the total bytes of memory that threads reserve at one time to `nbytes`.
+
+    A thread that needs more than the whole budget waits until no other thread holds a reservation.
+    """
 
     def __init__(self, nbytes: int) -> None:
         self._nbytes = nbytes

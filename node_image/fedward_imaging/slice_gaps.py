@@ -73,13 +73,19 @@ def is_cut_into_slices(mask: NDArray[np.bool_], is_known: NDArray[np.bool_]) -> 
 
 
 def _usual_run(drawn: NDArray[np.intp]) -> float:
-    """Return the median number of neighbouring slices between two gaps."""
+    """Return the median length of the runs of consecutive slices on which a mask is drawn.
+
+    `drawn` has the sorted indices of these slices.
+    """
     before_gaps = np.flatnonzero(np.diff(drawn) > 1)
     return float(np.median(np.diff(before_gaps, prepend=-1, append=len(drawn) - 1)))
 
 
 def _count_gaps(slices: NDArray[np.bool_]) -> int:
-    """Count the gaps along the first axis that cut one structure; 0 unless most do, and the pieces are thin."""
+    """Count the gaps of empty slices, along a mask's first axis, that have the same structure on both sides.
+
+    Return 0 unless most gaps are of that kind and the runs of drawn slices between them are short.
+    """
     drawn = np.flatnonzero(slices.any(axis=(1, 2)))
     before_gaps = np.flatnonzero(np.diff(drawn) > 1)
     if _usual_run(drawn) > _LONGEST_RUN:

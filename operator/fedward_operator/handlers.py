@@ -21,7 +21,7 @@ hub, site = kopf.OperatorRegistry(), kopf.OperatorRegistry()
 @kopf.on.startup(registry=hub)
 @kopf.on.startup(registry=site)
 async def start(settings: kopf.OperatorSettings, memo: kopf.Memo, **_: Any) -> None:
-    """Wait for the Lease, then start informers and controllers."""
+    """Configure Kopf, wait until this replica holds the leader-election Lease, and start informers and controllers."""
     settings.posting.enabled = False
     settings.scanning.disabled = True
     settings.networking.error_backoffs = itertools.repeat(2.0)  # for ever

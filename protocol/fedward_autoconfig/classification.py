@@ -1,4 +1,4 @@
-"""The rules of the classification task: its pictures, its network, and how that is trained."""
+"""Choose the settings of an automatic classification job: its channels and input size, network and training."""
 
 from __future__ import annotations
 
@@ -160,9 +160,10 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
 
 
 def _choose_private_head(draft: Draft, samples: list[int]) -> None:
-    """Choose a private head's rounds, clipping norm and learning rate.
+    """Choose the rounds, clipping norm and learning rate for training a linear head with differential privacy.
 
-    They follow from public numbers only: the budget, the numbers of patients, and the size of the head.
+    `samples` has the number of patients at each site. The choices depend only on numbers that are not secret: the
+    privacy budget, the numbers of patients, and the size of the head.
     """
     private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
     patients = sum(samples)

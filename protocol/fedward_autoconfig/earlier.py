@@ -63,7 +63,7 @@ def names_brats(draft: Draft) -> bool:
 
 
 def outputs(targets: Iterable[Target]) -> list[list[str]]:
-    """Return the name and the classes of each target, without differences of spelling."""
+    """Return a list for each target with its name and then its classes, all in normalised spelling for comparison."""
     return [[class_name(name) for name in (target.name, *(target.classes or ()))] for target in targets]
 
 

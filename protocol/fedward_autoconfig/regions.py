@@ -66,7 +66,10 @@ def _find(names: Sequence[str], site: Statistics) -> list[LabelStatistics]:
 
 
 def _declared(pool: Pool) -> Regions:
-    """Return a region for each label, in the spelling of the largest site."""
+    """Return the default regions: one for each label that any site has drawn, named as the largest site spells it.
+
+    Labels whose names are synonyms form one region, unless every site has each of them.
+    """
     drawn = {label.name for site in pool.sites.values() for label in site.labels if label.drawn}
     drawn.discard("ignore")
     if not drawn:
@@ -91,9 +94,10 @@ def _declared(pool: Pool) -> Regions:
 
 
 def _painted_values(regions: Regions, pool: Pool) -> dict[str, int]:
-    """Return each region's value in the largest site's label maps, with outer regions before those inside them.
+    """Return the value with which each region is written into a predicted label map, which is that of the largest site.
 
-    Predictions are written into a label map in this order. It comes from a site whose labels overlap, if there is one.
+    The regions are in the order of writing, outer ones before those inside them. That order is taken from a site whose
+    labels overlap, if there is one.
     """
 
     def at(site: Statistics) -> dict[str, int]:
@@ -121,7 +125,7 @@ def brats_regions(sites: Sequence[Statistics]) -> Regions:
 
 
 def declares_labels(site: Statistics, regions: Regions) -> bool:
-    """Return whether a site declares every label of some regions."""
+    """Return whether a site's data set declares every label that any of `regions` consists of."""
     return all(_find([name], site) for names in regions.values() for name in names)
 
 

@@ -31,7 +31,10 @@ Probability = Annotated[float, Field(ge=0, le=1)]
 
 
 class _Stored(Frozen):
-    """The base of the stored records. It ignores unknown fields, so that a downgrade loses no model."""
+    """The base class of the JSON records that a site keeps with its models.
+
+    It ignores unknown fields, so that the models can still be listed after a downgrade of Fedward.
+    """
 
     model_config = ConfigDict(extra="ignore")
 

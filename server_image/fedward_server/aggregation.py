@@ -48,7 +48,7 @@ SMALLEST_BLOCK = 4_096
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """A site's update, the difference of weights, with its weight (training cases, capped)."""
+    """One site's update, with its weight in the average: the site's number of training cases, up to a cap."""
 
     site: str
     values: BlockSource
@@ -247,7 +247,11 @@ def optimize(rule: Aggregation, moments: Sequence[Values], average: Values) -> V
 
 @dataclass(frozen=True, slots=True)
 class Aggregated:
-    """The result of a round: the new model's digest, and by site the weight of its update and its norm and cosines."""
+    """The result of aggregating a round's updates.
+
+    `model` is the digest of the new global model. By site, `shares` has the update's weight in the aggregate, and
+    `measures` its L2 norm and its cosine similarity to the other updates.
+    """
 
     model: FileDigest
     shares: dict[str, float]
@@ -337,7 +341,8 @@ def aggregate_round(
     An update is left out if its norm is vastly larger than those of the others.
 
     Raises:
-        RefusedError: STORAGE_FULL, and it may be tried again; or the rule cannot make a model from these updates.
+        RefusedError: STORAGE_FULL, after which the call may be repeated; or the plan's aggregation rule cannot make a
+            model from these updates.
         OSError: a file cannot be read.
     """
     plan = state.plan

@@ -59,11 +59,12 @@ def export(state: Path, plan_file: Path, out: IO[bytes]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """The data of an ended job.
+    """The history and the model that an ended job has left on its aggregator's volume.
 
     Attributes:
-        history: observations as the hub gets them, the status first; read as they are asked for.
-        model: the file of the best model, of the last one where none was evaluated; None where there is no model.
+        history: the messages that the aggregator sends to those who observe the job, beginning with the job's status.
+            They are read lazily.
+        model: the file of the best model, or of the last one if none was evaluated; None if there is no model.
     """
 
     history: Iterable[pb.Observation]
@@ -72,10 +73,12 @@ class Left:
 
 @contextmanager
 def reading(state: Path, plan: Plan) -> Iterator[Left]:
-    """Read an ended job's history and model, which are valid inside the `with` block. The folder is not changed.
+    """Read an ended job's history and model from its aggregator's folder `state`, without changing that folder.
+
+    The result is valid only inside the `with` block.
 
     Raises:
-        FileNotFoundError: there is no journal, so nothing was ever begun.
+        FileNotFoundError: the aggregator's journal of events does not exist, so the job never began.
         JournalError: the journal was written by a newer version, or is damaged.
     """
     with tempfile.TemporaryDirectory() as scratch:

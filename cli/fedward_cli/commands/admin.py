@@ -22,7 +22,7 @@ class Approval(StrEnum):
 
 
 class Role(StrEnum):
-    """The side of a federation."""
+    """Whether a cluster is a federation's hub or one of its sites."""
 
     HUB = "hub"
     SITE = "site"

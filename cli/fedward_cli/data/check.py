@@ -82,7 +82,10 @@ def check_folders(
 
 
 def _parent_advice(folder: Path) -> str:
-    """Return the remedy for a folder such as `images/` beside `masks/`, and an empty text for any other."""
+    """Return advice to name the parent folder if the user has named only the scans' or only the masks' folder.
+
+    An example is `images/` beside `masks/`. For any other folder the result is an empty string.
+    """
     own = folder.absolute()
     try:
         siblings = [each for each in own.parent.iterdir() if each.is_dir()]

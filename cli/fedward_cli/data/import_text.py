@@ -74,7 +74,10 @@ def refusal_lines(report: ImportReport) -> Iterator[str]:
 
 
 def _conditions(kind: Kind) -> str:
-    """Format the DICOM values that distinguish series with the same series description, for a drafted rules file."""
+    """Format the DICOM values of a group of series as YAML fields, for the rules file that an import suggests.
+
+    A user can put these fields into a rule to tell apart series that have the same series description.
+    """
     shown = {key: sorted(values - {""}) for key, values in kind.conditions.items() if values - {"", "image"}}
     return "".join(f"  {key}: {_flow(values)}" for key, values in shown.items())
 

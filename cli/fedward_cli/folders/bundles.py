@@ -38,9 +38,10 @@ def write_monai_bundle(folder: Folder, plan: Plan) -> None:
 
 
 def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str, float]) -> None:
-    """Write a classifier's bundle.
+    """Write the folder in which a trained classifier is passed on, with its settings, thresholds and weights.
 
-    A linear head, which `deliver` has stripped, is written with its backbone if this machine has those weights.
+    If only a linear head was trained, its tensors that only training needs are left out, and the frozen backbone's
+    weights are added if this machine can get them.
     """
     description = describe(plan, None, thresholds).model_dump(mode="json", by_alias=True)
     write_files(folder.bundle, {DESCRIPTION: json.dumps(description, indent=2) + "\n", **notice(plan)})

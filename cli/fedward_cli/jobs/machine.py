@@ -59,9 +59,9 @@ def cores() -> int:
 
 @functools.cache
 def _examine() -> dict[str, Any]:
-    """Return the GPU check's report and each GPU's free bytes.
+    """Test this machine's GPUs, and return a dictionary with any "problem" and each GPU's free bytes under "sizes".
 
-    The check runs in a subprocess, so that this process allocates no GPU memory.
+    The test runs in a subprocess, so that this process allocates no GPU memory.
     """
     has_driver = any(Path(driver).exists() for driver in _DRIVERS)
     if not has_driver or os.environ.get(VISIBLE_GPUS) in ("", "-1") or find_spec("torch") is None:
@@ -91,7 +91,7 @@ def gpu_warning(*, has_script: bool = False) -> str | None:
 
 @functools.cache
 def gpus() -> tuple[Gpu, ...]:
-    """Return the GPUs that have passed the check."""
+    """Return this machine's GPUs that PyTorch can use, each with its free memory."""
     sizes = _examine()["sizes"]
     visible = os.environ.get(VISIBLE_GPUS)
     names = visible.split(",") if visible else map(str, range(len(sizes)))

@@ -130,7 +130,10 @@ def _filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
 
 
 def _added_filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
-    """Warn of the sites' required filters. In a run, the aggregator reports them."""
+    """Yield a warning for each filter of the sites' policies with which the job's model may learn much less.
+
+    Sites with the same warning are named together. Once a job runs, the aggregator gives these warnings.
+    """
     sites: dict[str, list[str]] = {}
     for site, policy in job.policies.items():
         applied = [each.name for each in (*plan.privacy.filters, *policy.spec.privacy.required_filters)]

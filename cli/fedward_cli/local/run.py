@@ -172,7 +172,10 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
 
 
 def _review_opt_outs(folder: Folder, job: JobFile, say: Callable[[str], None], *, is_complete: bool) -> None:
-    """Show the opt-outs that a program may miss, and record them unless its training is over."""
+    """Show warnings about problems with the sites' lists of opt-outs, and store them in the run's folder.
+
+    They are not stored if the run's training has already completed.
+    """
     findings = list(opt_out_findings(job))
     for finding in findings:
         say(f"warning: {finding}")
@@ -212,7 +215,11 @@ class _Run:
     """The socket of the fork server that has imported torch, once it runs. Baselines and examples use it too."""
 
     async def supervised(self, before: Result | None, *, baselines: bool, report: bool) -> Result:
-        """Train unless the run has completed before, then add baselines, examples and report. A signal stops this."""
+        """Run the training, then the requested baselines, example slices and report, and return the result.
+
+        `before` is the result of an earlier attempt that has completed, in which case training is skipped. A signal
+        such as Ctrl-C stops the work with the state `Stopped`, and a second signal kills the processes.
+        """
         self.history = History(self.folder.out)
         with Supervisor(self.job.job.spec.backoff_limit, self._crashed) as self.supervisor:
             working = asyncio.ensure_future(self._work(before, baselines=baselines, report=report))
@@ -328,7 +335,10 @@ class _Run:
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
 
     async def _start_forkservers(self, commands: Commands, afterwards: AsyncExitStack) -> None:
-        """Start the fork servers, and wait until they listen. If one ends, processes start without it."""
+        """Start the fork servers, which let the run's processes start faster, and wait until they listen.
+
+        If a server exits, processes are started without it. Closing `afterwards` stops the servers.
+        """
         missing = commands.forkservers()
         servers = {socket: asyncio.ensure_future(self.supervisor.run(each)) for socket, each in missing.items()}
         afterwards.push_async_callback(_stop, *servers.values())
@@ -338,7 +348,11 @@ class _Run:
         self.forkserver = commands.programs_socket
 
     def _first_model_problems(self) -> Iterator[Problem]:
-        """Yield a warning if noise changes tensors that the program has frozen, or `model.initial` did not fit."""
+        """Yield warnings about the job's initial model.
+
+        One is given if noise would change tensors that the training program has frozen, and one if some tensors of
+        `model.initial` could not be loaded.
+        """
         if not (self.folder.initial.exists() and self.folder.tensor_roles.exists()):
             return
         model = FirstModel.read(self.folder.initial, self.folder.tensor_roles)
@@ -359,7 +373,10 @@ class _Run:
             await asyncio.sleep(_POLL_S)
 
     async def _watch_loaders(self) -> None:
-        """Warn of each site whose GPU mostly waits for data. Only a marker file of the trainer shows this."""
+        """Keep watching for sites whose GPU mostly waits for data, and show a warning for each.
+
+        A trainer signals this by creating a marker file in its folder, which is deleted here.
+        """
         while True:
             for site in self.attempt.plan.sites:
                 with contextlib.suppress(FileNotFoundError):

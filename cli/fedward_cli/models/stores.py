@@ -32,7 +32,10 @@ class FolderStore:
 
 @dataclass(frozen=True, slots=True)
 class GatewayStore:
-    """A running gateway's model store, read through `kubectl exec` because trainers could reach a port."""
+    """Reads the models that a running gateway keeps, by running a command in its pod with `kubectl exec`.
+
+    The gateway does not serve them on a port, because trainers could reach that port too.
+    """
 
     pod: str
     namespace: str | None

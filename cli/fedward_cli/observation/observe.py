@@ -144,7 +144,10 @@ class History:
         return {site: Summaries.read(pb.Summaries.FromString(content)) for site, content in stored}
 
     def take(self, observation: pb.Observation) -> ClosedRound | None:
-        """Record an observation; return the round if this closed it and it is not in the files yet."""
+        """Record one message from the aggregator: the job's status, a site's round or test, or the closing of a round.
+
+        Return the closed round if the message closes one that is not in the files yet, and otherwise None.
+        """
         match observation.WhichOneof("body"):
             case "status":
                 # After the end only the disconnecting sites change.

@@ -74,7 +74,10 @@ class Confusion:
 
 
 def confusions(scores: Iterable[Score]) -> dict[Key, Confusion]:
-    """Return the matrix of each class that has a pooled sensitivity or specificity."""
+    """Return a confusion matrix for each split, site and class for which `scores` has a sensitivity or specificity.
+
+    Only scores whose `statistic` is "pooled" are used.
+    """
     sides: dict[Key, dict[str, Score]] = {}
     for score in scores:
         metric = score.metric.removeprefix(POOLED)

@@ -21,7 +21,7 @@ _PLOT_WIDTH, _PLOT_HEIGHT = 640, 300
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A curve: its SVG path, its last value, and the number of its colour (-1 is faint)."""
+    """One curve of a chart, with its SVG path, its last value, and the index of its colour (-1 draws it faintly)."""
 
     name: str
     path: str
@@ -33,7 +33,10 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Plot:
-    """Curves over the rounds, with ticks as (text, position)."""
+    """A chart of a metric over the rounds, with a curve for each site and one overall.
+
+    Each tick of an axis is a pair of its text and its position.
+    """
 
     title: str
     lines: list[Line]

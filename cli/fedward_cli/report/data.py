@@ -68,7 +68,10 @@ def columns(result: Result) -> list[Column]:
 
 
 def curves(records: Iterable[RoundRecord], metric: str) -> dict[str, dict[int, float]]:
-    """Return a metric by site and number of rounds in the model; repeated attempts replace earlier values."""
+    """Return each site's learning curve: the value of `metric` by the round of the model that was evaluated.
+
+    If several attempts have evaluated the same round, the last value counts.
+    """
     found: dict[str, dict[int, float]] = {}
     for record in records:
         mean = record.metrics.get(metric)
@@ -149,7 +152,7 @@ def filters(records: Iterable[RoundRecord]) -> dict[str, list[str]]:
 
 
 def timings(records: Iterable[RoundRecord]) -> dict[str, list[float]]:
-    """Return the seconds that each site spent in each of STAGES."""
+    """Return each site's total seconds of training, evaluating, transfer, filtering and waiting, in that order."""
     sums: dict[str, list[float]] = {}
     for record in records:
         spent = record.seconds
@@ -185,7 +188,10 @@ def troubles(result: Result, *, with_skipped: bool = True) -> list[Trouble]:
 
 
 def explain(reason: str, detail: str) -> str:
-    """Return the sentence for a reason code, with its detail."""
+    """Return a readable sentence for the code of a failure or warning, followed by `detail`.
+
+    For an unknown code, return `detail` alone, or the code if there is no detail.
+    """
     try:
         sentence = describe(Reason(reason))
     except ValueError:

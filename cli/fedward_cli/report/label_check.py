@@ -1,4 +1,4 @@
-"""Write a hospital's page of doubtful labels."""
+"""Write the HTML page that shows a hospital the cases whose labels the trained model contradicts."""
 
 from __future__ import annotations
 

@@ -33,7 +33,10 @@ def by_hospital(split: SplitScores) -> Table:
 
 
 def footnote(split: SplitScores) -> str:
-    """Return the footnote for the asterisk in the table of `by_hospital`, or an empty string if there is none."""
+    """Return the footnote for the report's table of sites if a site's gain over training alone may be chance.
+
+    Otherwise return an empty string.
+    """
     return "* This difference may be chance." if any(map(_may_be_chance, _gains_by_site(split).values())) else ""
 
 

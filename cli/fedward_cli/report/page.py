@@ -98,7 +98,11 @@ def _page(out: Path, result: Result, records: tuple[RoundRecord, ...], *, with_s
 
 
 def _plots(metric: str, result: Result, records: tuple[RoundRecord, ...]) -> list[Plot]:
-    """Draw the job's metric, or the most relevant ones if it names none."""
+    """Return the report's charts of learning curves, beginning with that of `metric`.
+
+    A BraTS job also gets a chart for each tumour region. Another job gets one for the metric that selects its model or,
+    if it names none, for the most relevant of the reported metrics.
+    """
     titles = {metric: wording.axis_title(metric, result)}
     if result.is_brats:
         titles |= {f"dice_{region}": f"Dice of the {name}" for region, name in brats.NAMES.items()}

@@ -48,7 +48,10 @@ class StudySection:
 
 @dataclass(frozen=True, slots=True)
 class _Group:
-    """The cases of one split at a site, or at all. What is unknown is None."""
+    """The numbers of cases, patients and positive cases in one split, at one site or at all sites together.
+
+    A number that is not known is None.
+    """
 
     cases: int | None = None
     patients: int | None = None
@@ -68,7 +71,11 @@ class _Group:
 
 
 def study_section(result: Result, board: list[SplitScores], settings: Mapping[str, str]) -> StudySection:
-    """Build the report's study section. `settings` holds the plan's fields, and is empty if the plan is missing."""
+    """Build the part of the report that describes the study, counts its cases, and lists what a paper still needs.
+
+    `board` holds the scores of each split. `settings` holds the plan's fields by their dotted names, and is empty if
+    the run's folder lacks the plan.
+    """
     stated = {name: settings.get(f"study.{name}") for name in ("title", "purpose", "contact", "ethics")}
     statement = []
     if any(stated.values()):

@@ -232,7 +232,10 @@ def _summary(progress: Progress, seconds_left: float | None) -> str:
 
 
 def _score(scored: Progress | SiteProgress, job: Progress) -> str:
-    """Format a score with its model's round. The initial model's score is shown only if the job has no rounds."""
+    """Format the latest validation score of a job or a site, as in "0.81 after round 3".
+
+    The result is empty if there is no score, or if it is that of the initial model in a job that goes on to train.
+    """
     is_untrained = scored.evaluated_round == 0 and job.rounds > 0
     if scored.value is None or is_untrained:
         return ""

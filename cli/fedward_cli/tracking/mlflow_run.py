@@ -1,4 +1,7 @@
-"""A job's run on an MLflow server: logged in full and once, however often it is interrupted."""
+"""Log a job's settings, metrics and files to an MLflow server.
+
+Logging that was interrupted continues where it stopped.
+"""
 
 from __future__ import annotations
 
@@ -170,7 +173,10 @@ class RunLogger:
 
 
 def _without_scans(report: str) -> str:
-    """Remove the slices of patients from a report of any release; its charts are no `img` elements."""
+    """Remove the pictures of patients' scans from the HTML of a report, whichever Fedward version wrote it.
+
+    All `img` elements are replaced by a note. The charts stay, because they are not `img` elements.
+    """
     report = re.sub(r"<span data-about-scans>.*?</span>", "", report)  # these sentences warn of the slices
     return re.sub(r"<img\b[^>]*>", "<span>(picture not uploaded)</span>", report)
 

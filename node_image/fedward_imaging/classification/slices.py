@@ -18,7 +18,11 @@ from fedward_imaging.training.grey_range import Scaling, grey_range
 def cut_into_pictures(
     image: NDArray[np.float32], patch: Sequence[int], slice_axis: int, scalings: Sequence[Scaling]
 ) -> torch.Tensor:
-    """Return float16 (slices, channels, height, width) from 0 to 1, of an image (channels, X, Y, Z)."""
+    """Turn an image (channels, X, Y, Z) into the 2D pictures that a classifier's backbone takes.
+
+    `patch` is the pictures' width and height and, for a volume, the largest number of slices to take along
+    `slice_axis`. The result is float16 (slices, channels, height, width), with values from 0 to 1.
+    """
     width, height, *most_slices = patch
     if most_slices:
         stack = np.moveaxis(image, 1 + slice_axis, 1)
@@ -42,7 +46,10 @@ def as_viewed(image: NDArray[np.float32], *, is_turned: bool) -> NDArray[np.floa
 
 
 def chosen_slices(stack: NDArray[np.float32], most: int) -> list[int]:
-    """Return evenly spaced slices of (channels, slices, A, B), out of those that show anything."""
+    """Return the indices of at most `most` evenly spaced slices of `stack` (channels, slices, A, B).
+
+    Blank slices are skipped, unless all slices are blank.
+    """
     shows_anything = (stack.max(axis=(2, 3)) > stack.min(axis=(2, 3))).any(axis=0)
     candidates = np.flatnonzero(shows_anything) if shows_anything.any() else np.arange(stack.shape[1])
     count = min(most, len(candidates))

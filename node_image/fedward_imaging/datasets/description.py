@@ -117,7 +117,7 @@ class Description:
 
     @property
     def lists_cases(self) -> bool:
-        """Whether patterns or a table give the files, so that nothing is guessed."""
+        """Whether dataset.json locates the scans by path patterns or by a table, so that no layout is guessed."""
         return bool(self.scan_paths or self.case_tables)
 
     @property
@@ -126,12 +126,15 @@ class Description:
 
     @property
     def shared_placeholders(self) -> list[str]:
-        """The placeholders that occur in both the scans' and the masks' patterns, and so pair them."""
+        """The placeholders that occur in the path patterns of both the scans and the masks, except the channel's.
+
+        A scan and a mask belong together if these placeholders have the same values in their paths.
+        """
         return sorted(_placeholders(self.scan_paths) & _placeholders(self.mask_paths) - {CHANNEL})
 
 
 def invalid(detail: str, remedy: str = "") -> RefusedError:
-    """Return the error for a dataset.json that cannot be followed."""
+    """Return the error for an invalid dataset.json. `detail` continues a sentence that begins with "dataset.json"."""
     return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{DESCRIPTION} {detail}", remedy)
 
 
@@ -149,7 +152,7 @@ def misnamed_files(root: Path, wanted: str) -> list[str]:
 
 
 def check_file_names(root: Path, reason: Reason) -> None:
-    """Refuse a folder whose dataset.json or split.json would go unread because of its name."""
+    """Raise RefusedError if `root` has a misspelt dataset.json or split.json, which would otherwise be ignored."""
     for wanted in (DESCRIPTION, SPLIT):
         if misnamed := misnamed_files(root, wanted):
             remedy = f"rename it to {wanted}, or remove it from the folder"
@@ -157,7 +160,10 @@ def check_file_names(root: Path, reason: Reason) -> None:
 
 
 def find_description(root: Path, files: Sequence[Path]) -> Description:
-    """Read the topmost dataset.json among a folder's files."""
+    """Read the least deeply nested dataset.json among `files`; return an empty description if there is none.
+
+    Raise RefusedError if several are equally deep, because `root` then holds several data sets.
+    """
     paths = sorted((path for path in files if path.name == DESCRIPTION), key=lambda path: len(path.parts))
     if len(paths) > 1 and len(paths[0].parts) == len(paths[1].parts):
         cause = "the folder holds several data sets with a dataset.json each"
@@ -217,7 +223,7 @@ def _refusal(error: ValidationError) -> RefusedError:
 
 @cache
 def _checked_keys() -> frozenset[str]:
-    """Return the keys whose misspellings are refused."""
+    """Return the keys of dataset.json that are checked for typos: an unknown key that resembles one is an error."""
     annotations = get_type_hints(Description, include_extras=True).values()
     aliases = {
         each.alias for hint in annotations for each in get_args(hint) if isinstance(each, FieldInfo) and each.alias

@@ -54,7 +54,7 @@ def switch(on: str, off: str) -> PlainValidator:
 
 
 def _expecting(form: str) -> WrapValidator:
-    """Return a validator that replaces the errors of a type by the form that the field must have."""
+    """Return a pydantic validator that replaces any validation error by a message that `form` is expected."""
 
     def validate(value: Any, handler: Callable[[Any], Any]) -> Any:
         try:
@@ -101,7 +101,10 @@ def _are_distinct_numbers(values: Collection[object]) -> bool:
 
 
 def _labels(declared: Any) -> tuple[Labels, int]:
-    """Read {"1": "spleen"} (Decathlon) or {"spleen": 1, "whole": [1, 2]} (nnU-Net), and the background's value."""
+    """Parse the "labels" of dataset.json, and return each label's values and the value of the background.
+
+    Both {"1": "spleen"} (Decathlon) and {"spleen": 1, "whole": [1, 2]} (nnU-Net) are accepted.
+    """
     declared, _ = read_declared(declared)
     if not isinstance(declared, dict):
         raise _wrong_form('{"background": 0, "liver": 1}')
@@ -128,7 +131,10 @@ def _labels(declared: Any) -> tuple[Labels, int]:
 
 
 def _paths(declared: Any, placeholder: str) -> tuple[PathPattern, ...]:
-    """Parse a path pattern, a list of patterns, or a mapping from channels or labels to patterns."""
+    """Parse a field of dataset.json that holds a path pattern, a list of patterns, or a mapping from names to patterns.
+
+    `placeholder` says whether the names of a mapping are channels or labels.
+    """
     by_name = declared if isinstance(declared, dict) and declared else {"": declared}
     patterns = []
     for name, given in by_name.items():
@@ -159,7 +165,11 @@ def _level(declared: Any) -> int:
 
 
 def _cell_values(declared: Any) -> dict[str, dict[str, str]]:
-    """Parse "cellValues": {"-1": "0"} applies to all columns, and {"Edema": {"-1": null}} to one."""
+    """Parse the "cellValues" of dataset.json, which say what class a cell in the table of labels stands for.
+
+    {"-1": "0"} applies to all columns, and {"Edema": {"-1": null}} to one. The result maps a column, or "" for all
+    columns, to the class of each cell. A null becomes "", which means that the class is unknown.
+    """
     form = '{"CELL": "CLASS"} or as {"COLUMN": {"CELL": "CLASS"}}'
     if not isinstance(declared, dict):
         raise _wrong_form(form)

@@ -1,6 +1,6 @@
-"""Decide which cases may be read although they lack a channel.
+"""Decide which cases may be used although they lack a channel.
 
-A case may not if an unused image could be that channel under a wrong name.
+A case is not used if the folder has an unused image that could be the missing channel under a wrong name.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
 
 
 def check_offered(folder: Folder, channels: Sequence[str]) -> None:
-    """Raise if the job needs channels that no case of the data set has.
+    """Raise an error if the job needs `channels` that no case of the data set has.
 
-    They may be absent if the job accepts missing channels, and the data set cannot have them under other names.
+    There is no error if the job accepts missing channels and the data set simply has fewer, rather than channels of
+    other names.
 
     Raises:
         RefusedError: MODALITY_MISSING, with the channels that were found.
@@ -40,7 +41,11 @@ def check_offered(folder: Folder, channels: Sequence[str]) -> None:
 
 
 def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
-    """Return a data set in which a case may lack some of these channels, if no unread image could be one of them."""
+    """Return a copy of a segmentation data set in which labelled cases are allowed to lack some of `channels`.
+
+    A case is not allowed to if an unused image in the folder could be its missing channel under a wrong name. A data
+    set without masks is returned unchanged, because a classifier needs every channel.
+    """
     if not folder.has_masks:  # a classifier needs every channel
         return folder
     folder = replace(folder, may_lack_channels=True)
@@ -62,9 +67,10 @@ def images_among(files: Sequence[Path]) -> list[Path]:
 
 
 def allow_missing(cases: Sequence[Case], channels: Sequence[str], unread: Sequence[Path]) -> list[Case]:
-    """Allow each case to lack channels, unless an `unread` image bears its name or lies in its own folder.
+    """Return the cases, with those that lack some but not all `channels` marked as usable anyway.
 
-    Such images may be misnamed channels, and become the case's `unread_images`.
+    `unread` lists the images that no case uses. If one has a case's name in its path, or lies in a folder that holds
+    only that case, it may be a misnamed channel. The case is then not marked, and lists it in `unread_images`.
     """
     owners = defaultdict(set)
     for case in cases:
@@ -108,7 +114,10 @@ def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[N
 
 
 def _common_beginning(case: Case) -> str:
-    """Return the words with which the names of all of a case's images begin, without the last word of any."""
+    """Return the leading words that the file names of a case's images share, such as "p 01" for p_01_t1 and p_01_t2.
+
+    The last word of each name is ignored, because it usually names the channel.
+    """
     names = [words_of(stem_of(path.name))[:-1] for path in case.image_files]
     shared = takewhile(lambda words: len(set(words)) == 1, zip(*names, strict=False))
     return " ".join(words[0] for words in shared)

@@ -26,7 +26,7 @@ def find_labelled(root: Path, targets: Wanted | None, layout: str, task: BuiltIn
         task: the task whose labels are read; by default classification with targets, else segmentation.
 
     Raises:
-        RefusedError: the folder has no cases for the task, or its description or tables cannot be followed.
+        RefusedError: the folder has no cases for the task, or its dataset.json or one of its tables is invalid.
     """
     task = task or task_of_job(None, has_targets=bool(targets))
     return _READERS[task.name](root, targets, layout)

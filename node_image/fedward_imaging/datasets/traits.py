@@ -12,9 +12,10 @@ from fedward_protocol.plan import Data
 
 
 def traits_of(cases: Sequence[Listed[Any]], data: Data) -> tuple[str, ...]:
-    """Return the codes that say whether these cases' data sets lack declared patients, or have unlabelled slices.
+    """Return the codes of those properties of the cases' data sets that readers of the scores should know.
 
-    The codes depend only on declarations, never on the content of a scan or mask.
+    There are two: a data set does not declare its patients, or its masks leave some slices unlabelled. The codes depend
+    only on declarations, never on the content of a scan or mask.
     """
     folders = {case.folder.root: case.folder for case in cases}.values()
     applies = {

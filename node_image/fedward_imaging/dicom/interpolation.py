@@ -43,7 +43,10 @@ def straighten(values: NDArray[Any], layout: Layout, background: float) -> NDArr
 
 
 def _shift(image: NDArray[Any], offset: float, length: int, background: float) -> NDArray[Any]:
-    """Shift along the first axis by cubic convolution; linear weights would blur each slice by another amount."""
+    """Shift a slice by `offset` pixels along its first axis, and pad that axis to `length` with `background`.
+
+    Interpolation is cubic, because linear interpolation would blur each slice by a different amount.
+    """
     count = len(image)
     if count == length:
         return image

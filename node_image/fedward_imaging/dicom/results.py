@@ -40,7 +40,7 @@ class Algorithm:
 
 
 def item(**attributes: Any) -> Dataset:
-    """Build a data set from keywords."""
+    """Build a pydicom `Dataset` whose attributes are the keyword arguments, for example as an item of a sequence."""
     dataset = Dataset()
     for keyword, value in attributes.items():
         setattr(dataset, keyword, value)
@@ -48,14 +48,14 @@ def item(**attributes: Any) -> Dataset:
 
 
 def file_reference(each: Slice) -> Dataset:
-    """Reference the file of a slice."""
+    """Return a DICOM sequence item with the SOP class and SOP instance UIDs of the file that holds a slice."""
     header = each.header
     sop_class = header.sop_class or _IMAGE_CLASSES.get(header.info.modality, uid.SecondaryCaptureImageStorage)
     return item(ReferencedSOPClassUID=sop_class, ReferencedSOPInstanceUID=header.sop_uid)
 
 
 def frame_reference(each: Slice) -> Dataset:
-    """Reference a slice, also within a multi-frame file."""
+    """Return a DICOM sequence item that refers to a slice by its file's UIDs and, if needed, its frame number."""
     image = file_reference(each)
     if each.header.format.frames > 1:
         image.ReferencedFrameNumber = each.frame.index + 1
@@ -63,7 +63,7 @@ def frame_reference(each: Slice) -> Dataset:
 
 
 def files_by_series(slices: Iterable[Slice]) -> dict[str, list[Dataset]]:
-    """Reference each file once, by the UID of its series."""
+    """Return, by SeriesInstanceUID, one DICOM sequence item with the UIDs of each file that holds some of `slices`."""
     files: dict[str, dict[str, Dataset]] = defaultdict(dict)
     for each in slices:
         files[each.header.info.series_uid][each.header.sop_uid] = file_reference(each)
@@ -77,7 +77,7 @@ def frame_of_reference(stack: Stack) -> str:
 
 
 def study_of(source: Attributes, stack: Stack) -> dict[str, Any]:
-    """Return the attributes by which a PACS files a result with its scan."""
+    """Return the scan's patient and study attributes, with which a PACS stores a prediction in its study."""
     info = stack.series.info
     return {
         "SpecificCharacterSet": "ISO_IR 192",

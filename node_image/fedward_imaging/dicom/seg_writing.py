@@ -35,7 +35,10 @@ _TISSUE = ("85756007", "SCT", "Tissue")
 
 
 class _Bits:
-    """Packs frames without padding between them, as the standard requires."""
+    """Packs binary masks, frame by frame, into the pixel data of a DICOM-SEG, with one bit for each pixel.
+
+    Frames are not padded to whole bytes, as the DICOM standard requires.
+    """
 
     def __init__(self) -> None:
         self._packed: list[bytes] = []
@@ -128,7 +131,7 @@ def _image(source: Attributes, stack: Stack) -> dict[str, Any]:
 
 
 def _space(source: Attributes, stack: Stack) -> dict[str, Any]:
-    """Describe the geometry that all frames share, and their order."""
+    """Return the attributes of a DICOM-SEG that give its frames' common spacing and orientation, and their ordering."""
     organization = uid.generate_uid(None)
 
     def dimension(keyword: str, group: str) -> Dataset:

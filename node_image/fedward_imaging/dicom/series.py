@@ -62,7 +62,7 @@ class Series:
 
     @property
     def why_no_scan(self) -> str:
-        """What this series is instead of a scan, in the plural, such as "scouts"; "" for a scan."""
+        """A phrase that says what this series is if it is no usable scan, such as "scouts"; "" for a scan."""
         modality = self.info.modality or "DICOM"
         if self.info.kind != "image":
             return f"{modality} series without images, such as reports, plans and doses"
@@ -83,12 +83,12 @@ class Series:
 
     @property
     def is_picture(self) -> bool:
-        """Whether this is one radiograph or ultrasound picture, which has no place in the patient."""
+        """Whether this is a single-frame radiograph or ultrasound picture, so a 2D image without a 3D position."""
         return self.is_radiograph or (self.headers[0].is_ultrasound and self.headers[0].format.frames == 1)
 
     @property
     def is_radiograph(self) -> bool:
-        """Whether this is one projection, which has no place in the patient."""
+        """Whether this is a single-frame projection X-ray, so a 2D image without a 3D position."""
         return self.info.modality in RADIOGRAPHS and self.headers[0].format.frames == 1
 
     @property
@@ -115,7 +115,7 @@ def group_series(headers: Iterable[Header]) -> list[Series]:
 
 
 def stored_values(header: Header, indices: Iterable[int]) -> Iterator[NDArray[Any]]:
-    """Yield frames (rows, columns) of a file as they are stored."""
+    """Yield the raw pixel values (rows, columns) of the frames `indices` of a DICOM file, without rescaling them."""
     if header.pixel_offset is not None and header.format.bits_allocated > 1:
         return read_plain(header.source, header.pixel_offset, header.format, indices)
     return map(Decoder(read_attributes(header.source, pixels=True), header.format).frame, indices)

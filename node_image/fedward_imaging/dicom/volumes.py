@@ -101,7 +101,11 @@ def _background(values: NDArray[Any], unit: str) -> float:
 
 
 def _unit(stack: Stack, suv: bool) -> tuple[str, list[float], tuple[str, ...]]:
-    """Return the unit, each slice's factor from rescaled values to it, and notes."""
+    """Return the unit of a volume's values, a conversion factor for each slice, and warnings for the user.
+
+    The unit is "HU", "SUVbw", a PET's stored unit, or "". A factor converts a slice to that unit after its rescale
+    slope and intercept were applied. With `suv`, a PET is converted to standardised uptake values.
+    """
     info = stack.series.info
     count = len(stack.slices)
     ones = [1.0] * count
@@ -173,7 +177,7 @@ def _look_up(stored: NDArray[Any], each: Slice) -> tuple[NDArray[Any], int]:
 
 
 def _widened(values: NDArray[Any], image: NDArray[Any]) -> NDArray[Any]:
-    """Return the volume in a type that also holds `image`."""
+    """Return the volume `values`, converted if necessary to a dtype that can also hold the slice `image`."""
     if values.dtype.kind == "f" or np.can_cast(image.dtype, values.dtype):
         return values
     if image.dtype.kind != "f":

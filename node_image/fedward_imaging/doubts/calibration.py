@@ -37,9 +37,9 @@ _log = logging.getLogger(__name__)
 
 
 def describable(cases: Sequence[Listed[T]], split: str, min_cases: int) -> list[T]:
-    """Return the cases of a split from which the statistics for prediction checks are computed.
+    """Return the cases of a split from which the statistics are computed that let a model flag doubtful predictions.
 
-    A large split is sampled. The result is empty if the cases belong to too few patients.
+    A large split is sampled. The result is empty if the cases belong to too few patients for `min_cases`.
     """
     return [each.kept for each in _described(cases, split, min_cases)]
 
@@ -72,9 +72,10 @@ class Calibration(Generic[T]):
         self._describe = _load_encoder() if has_scan_profile and any(self._cases.values()) else None
 
     def contribute(self, network: torch.nn.Module, task: fedward.Task, region_rows: ArrayLike | None = None) -> None:
-        """Overwrite the network's statistics for prediction checks with this site's, which the hub then averages.
+        """Write statistics of this site's scans into the network's buffers, which the hub averages with the weights.
 
-        `region_rows` are the confidence statistics of the segmented regions. Without them, the received ones are kept.
+        The delivered model uses these statistics to flag doubtful predictions. `region_rows` are the statistics of the
+        model's confidence in each segmented region. If they are None, those of the global model are kept.
         """
         if not (self._is_on and task.trains):
             return
@@ -93,7 +94,10 @@ class Calibration(Generic[T]):
         write_profiles(network, profiles)
 
     def _features_of(self, split: str, task: fedward.Task) -> list[Floats]:
-        """Return the features of a split's cases, computing the missing ones until the task is stopped."""
+        """Return the feature vector of each case in a split, computing those that are not cached yet.
+
+        The list is incomplete if `task` is stopped in the meantime.
+        """
         features = self._features[split]
         for case in self._cases[split][len(features) :]:
             if self._describe is None or task.stopped:

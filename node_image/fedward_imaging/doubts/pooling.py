@@ -24,20 +24,26 @@ _TOLERANCE = 1e-4
 
 
 def row_length(means: int) -> int:
-    """Return the length of a row of pooled statistics: a weight, this number of means, and the checksums."""
+    """Return the length of the vector in which a site sends this many means to the hub for averaging.
+
+    The vector also holds a weight and checksums.
+    """
     return 1 + means + _CHECKSUMS
 
 
 def write_row(means: ArrayLike) -> NDArray[np.float32]:
-    """Encode a site's means as a row with weight and checksums. No mean should be much larger than 1."""
+    """Encode a site's means as a vector that the hub can average over the sites like a tensor of the model.
+
+    The vector holds a weight, the means times that weight, and checksums. No mean should be much larger than 1.
+    """
     values = _WEIGHT * np.append(1.0, means)
     return np.append(values, _checksums(values)).astype(np.float32)
 
 
 def read_row(row: Floats) -> Floats | None:
-    """Decode the means from a row that the hub has averaged over the sites.
+    """Return the means over all sites from a vector that each site encoded with `write_row` and the hub has averaged.
 
-    The result is None if no site contributed, or if the checksums show that a filter has changed the row.
+    The result is None if no site contributed, or if the checksums show that a filter has changed the vector.
     """
     values = row[:-_CHECKSUMS].astype(np.float64)
     error = np.abs(_checksums(values) - row[-_CHECKSUMS:]).max()

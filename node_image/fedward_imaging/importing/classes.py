@@ -32,7 +32,7 @@ Cells = dict[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """An imported case, with the identifiers by which a row can mean it.
+    """An imported case, with the identifiers by which a row of the hospital's table of classes can refer to it.
 
     Attributes:
         patient: the patient's pseudonym.
@@ -57,14 +57,17 @@ class _Entry:
 
 @dataclass(frozen=True, slots=True)
 class HospitalTable:
-    """The chosen columns of a table with patient IDs or accession numbers."""
+    """A hospital's table of classes by patient ID or accession number, reduced to the columns that are imported."""
 
     path: Path
     targets: tuple[str, ...]
     entries: tuple[_Entry, ...]
 
     def join(self, subjects: Sequence[Subject], report: ImportReport) -> dict[str, Cells]:
-        """Return the cells of each case that has a row, and report the rows that cannot be followed."""
+        """Match the table's rows to the imported cases, and return each matched case's values by column.
+
+        Rows that match no case, match several patients, or contradict each other are added to `report`.
+        """
         by_accession = _Lookup(subjects, self.entries, attrgetter("accession"))
         by_patient = _Lookup(subjects, self.entries, attrgetter("patient_id"))
         rows: dict[str, list[_Entry]] = defaultdict(list)
@@ -113,7 +116,10 @@ class _Lookup:
 
 
 def _agreed(entries: Sequence[_Entry], report: ImportReport) -> Cells:
-    """Merge a case's rows, or leave its cells empty if they contradict each other."""
+    """Merge the table rows that belong to one case into one value for each column.
+
+    If the rows contradict each other in any column, report that, and return empty values for all columns.
+    """
     cells: Cells = {}
     for entry in entries:
         for column, value in entry.cells.items():
@@ -147,7 +153,10 @@ def read_hospital_table(path: Path, targets: Sequence[str]) -> HospitalTable:
 
 
 def _column_of_classes(table: Table, target: str) -> int:
-    """Return a target's column, unless it would carry identifiers or free text into the data set."""
+    """Return the position of a target's column in a hospital's table.
+
+    Raise an error if the column seems to hold identifiers or free text, which must not be copied into the data set.
+    """
     column = columns.target_column(table, target)
     counts = Counter(class_name(cell) for cell in table.values(column) if columns.class_in(cell))
     cause = columns.why_no_classes(table, column)
@@ -196,11 +205,11 @@ def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
 
 
 def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report: ImportReport) -> tuple[Cells, Cells]:
-    """Apply what has changed in the hospital's table to a case's row, and keep a person's corrections.
+    """Update a case's row in the data set's labels.csv from the hospital's table, but keep a person's edits.
 
     Args:
         case: the case's name.
-        present: the case's cells in the data set's table.
+        present: the case's current cells in labels.csv.
         earlier: the cells that the hospital's tables gave the case in earlier imports.
         given: the cells that the hospital's table gives the case now.
         report: receives each replaced class and each conflict.
@@ -231,7 +240,10 @@ def _with_cells(cells: Cells, new: Cells) -> Cells:
 
 
 def write_table(folder: Path, subjects: Sequence[Subject], cells: Mapping[str, Cells], targets: Sequence[str]) -> None:
-    """Write a row for each case that has any cell. The columns and the cases that a person has added stay."""
+    """Write the data set's labels.csv, with a row for each case that has any value; delete it if there is no such case.
+
+    `cells` holds each case's values by column. Columns and cases in it that a person has added are written too.
+    """
     filled = [name for own in cells.values() for name, cell in own.items() if cell or name != _SPLIT]
     spellings: dict[str, str] = {}
     for name in (_PATIENT, *targets, *filled):
@@ -262,5 +274,5 @@ def count_classes(
 
 
 def _in_column(cells: Cells, column: str) -> str:
-    """Return a cell, in whichever way its column is spelled."""
+    """Return a row's value in `column`, however the column's name is spelt; "" if it has none."""
     return {class_name(name): cell for name, cell in cells.items()}.get(class_name(column), "")

@@ -1,4 +1,7 @@
-"""Read a case's voxels and write its files. They hold voxels and their positions, and no text of any header."""
+"""Convert one case's DICOM series and contours into the image and mask files of a data set.
+
+These files hold only voxels and their positions, and no text from any DICOM header.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +75,10 @@ def convert(task: Task) -> Outcome:
 
 
 def _write_labels(task: Task, notes: list[str]) -> list[str]:
-    """Write one label map or, if labels overlap, a mask for each."""
+    """Write a case's label map, and return the paths of the written files.
+
+    If labels overlap and the import rules say `overlap: keep`, write a separate mask for each label instead.
+    """
     shape = task.case.first.grid.shape
     painted = np.zeros(shape, np.min_scalar_type(max(task.values.values())), order="F")
     for label, mask in _masks(task, notes):
@@ -85,7 +91,7 @@ def _write_labels(task: Task, notes: list[str]) -> list[str]:
 
 
 def _masks(task: Task, notes: list[str]) -> Iterator[tuple[str, NDArray[np.bool_]]]:
-    """Yield one label's mask at a time, in the order of the rules."""
+    """Yield each label's name and mask from a case's SEG or RTSTRUCT files, in the order of the import rules."""
     grid = task.case.first.grid
     drawings = {layer.drawing.digest: layer.drawing for versions in task.parts.values() for layer, _ in versions}
     opened = {digest: read_structures(drawing.header) for digest, drawing in drawings.items()}

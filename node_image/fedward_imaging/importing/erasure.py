@@ -31,9 +31,10 @@ def state_folders(place: Path) -> list[Path]:
 
 
 def copies_in(state: State, patient: str) -> list[Copy]:
-    """Return the files of the import state that hold data of the patient with this pseudonym.
+    """Return the files in a DICOM import's state folder that hold data of the patient with this pseudonym.
 
-    The records come last, because they are needed to find the other files.
+    Each comes with a function that erases that data. The file that lists the imported cases comes last, because it is
+    needed to find the others.
     """
     records = [each for each in state.records() if each.patient == patient and each.inputs != _ERASED]
     if not records:
@@ -46,9 +47,10 @@ def copies_in(state: State, patient: str) -> list[Copy]:
 
 
 def _erase_records(state: State, records: Sequence[ImportedCase]) -> None:
-    """Remove the identifiers from the records of these cases.
+    """Remove the patient's identifiers and classes from what a DICOM import has stored about these cases.
 
-    The records stay as long as the files do, so that later rules cannot mix two kinds of labels.
+    The entries themselves stay as long as the cases' files do, so that a later import with other rules can see which
+    labels the files have, and does not mix two kinds.
     """
     names = {record.name for record in records}
     for setting in ("accessions", "cells"):
@@ -59,7 +61,10 @@ def _erase_records(state: State, records: Sequence[ImportedCase]) -> None:
 
 
 def _downloads(state: State, records: Sequence[ImportedCase]) -> Iterator[Path]:
-    """Yield the patient's studies from a PACS, also those that gave no case."""
+    """Yield the folders of the studies that were downloaded from a PACS for the patient of these imported cases.
+
+    This includes the patient's studies from which no case was imported.
+    """
     origins = [dict(zip(COLUMNS, record.origin, strict=True)) for record in records]
     studies = {each["study_uid"] for each in origins}
     identifiers = {caseless(each["patient_id"]) for each in origins} - {""}

@@ -1,4 +1,7 @@
-"""Keep the data set's folder in step with its records, so that an import can be killed at any moment."""
+"""Write the files of a DICOM import into the data set's folder, and keep the list of imported cases in step with them.
+
+An import can therefore be killed at any moment, and continued later.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,7 @@ def is_of_earlier_reader(record: ImportedCase) -> bool:
 
 
 class Output:
-    """The data set that an import writes, with the import's state and rules."""
+    """Writes the cases of a DICOM import into the data set's `folder`, and records them in `state`."""
 
     def __init__(self, folder: Path, state: State, rules: Rules) -> None:
         self.folder = folder
@@ -71,7 +74,10 @@ class Output:
                 self._earlier_names |= {(record.patient, key): record.name for key in record.inputs}
 
     def name_of(self, case: Case) -> str:
-        """Name a case after its first series. It keeps that name when an optional series comes or goes."""
+        """Return a case's name in the data set, which consists of pseudonyms of its patient and of its first series.
+
+        A case that was imported before keeps its name when the series of an optional channel is added or removed.
+        """
         series = case.first.series
         patient = self.people.pseudonym_of(series.info)
         for stack in case.scan.values():
@@ -86,7 +92,10 @@ class Output:
         return any(file.endswith(f"/{earlier.name}_{number:04}{ENDING}") for file in earlier.files for number in absent)
 
     def record_of(self, case: Case, parts: Parts) -> ImportedCase:
-        """Return a case's record, without files."""
+        """Return the entry for a case in the import's list of imported cases, with its list of files still empty.
+
+        `parts` gives, for each label, the SEG or RTSTRUCT structures that it is made of.
+        """
         rules = self.rules
         series = [stack.series for stack in case.scan.values()]
         info = series[0].info
@@ -111,9 +120,9 @@ class Output:
         )
 
     def note_content(self, name: str, case: Case) -> None:
-        """Record whether a case's series hold something other than ordinary images, such as raw radiographs.
+        """Remember whether a case's series hold something other than ordinary images, such as unprocessed radiographs.
 
-        The record lets a later import compare its cases with this one.
+        A later import can then compare its own cases with this one.
         """
         contents = [stack.series.info.content for stack in case.scan.values()]
         self._contents.pop(name, None)
@@ -121,7 +130,7 @@ class Output:
             self._contents[name] = " ".join(contents)
 
     def note_accession(self, name: str, case: Case) -> None:
-        """Record a case's accession number, by which a table of this import or a later one can mean it."""
+        """Remember a case's accession number, so that a table of classes can refer to it in this or a later import."""
         self._accessions[name] = case.first.series.info.accession
 
     def note_makers(self, record: ImportedCase, parts: Parts) -> None:
@@ -137,7 +146,7 @@ class Output:
             self._unchecked.discard(record.name)
 
     def subjects(self) -> list[Subject]:
-        """Return the cases of the data set with their identifiers."""
+        """Return each imported case with its patient's pseudonym and ID, its accession number and its study's UID."""
         subjects = []
         for record in self.state.records():
             patient_id, _, _, study_uid, *_ = record.origin
@@ -171,7 +180,10 @@ class Output:
                 self.state.forget(record.name)
 
     def begin(self, targets: Sequence[str] = ()) -> None:
-        """Store the rules. While cases of different rules are mixed, the data set has no dataset.json.
+        """Prepare an import: clear the staging folder, and store the import rules in the state folder.
+
+        If dataset.json must change, or earlier cases have other channels or labels than the rules, dataset.json is
+        deleted. `finish` writes it again.
 
         Raises:
             CannotImportError: dataset.json contradicts the rules.
@@ -243,7 +255,7 @@ class Output:
         self.state.write_mapping()
 
     def _count_masks(self) -> int:
-        """Count the labelled cases, with those that a person has added."""
+        """Count the cases that have a label map or masks in labelsTr/, including those that a person has put there."""
         paths = self.folder.glob("labelsTr/[!.]*")
         return len({stem_of(path.name) for path in paths if ending_of(path.name) or any(path.glob("*"))})
 

@@ -92,9 +92,10 @@ class SeriesFilter(_Model):
 
 
 class SeriesRule(SeriesFilter):
-    """The import rule of one channel: which series it matches, and how that series is read.
+    """The import rule of one channel: which DICOM series it matches, and how that series is read.
 
-    `take` chooses among repeated series, and `select` among the volumes within a series.
+    If several series of a study match, `take` chooses the first or the last. If a series holds several volumes, such as
+    echoes, `select` chooses one of them.
     """
 
     select: dict[str, int | float | str] = Field(default_factory=dict)
@@ -131,7 +132,10 @@ class Rules(_Model):
 
     @property
     def takes_predictions(self) -> bool:
-        """Whether results of `fedward predict` count as labels: by `usePredictions`, or if `drawings` selects them."""
+        """Whether segmentations that `fedward predict` has written are imported as labels.
+
+        They are if the rules set `usePredictions`, or if a pattern in `drawings.description` has the word "automatic".
+        """
         return self.use_predictions or any("automatic" in plain(pattern) for pattern in self.drawings.description)
 
     @property
@@ -144,11 +148,16 @@ class Rules(_Model):
         return label_name(label) in (IGNORE, *map(label_name, self.optional))
 
     def omits(self, structure: str) -> bool:
-        """Return whether a structure matches `omit`. A label that lists its exact name still takes it."""
+        """Return whether a SEG or RTSTRUCT structure matches a pattern in `omit`, the structures to leave out.
+
+        Such a structure is still imported if a label lists its exact name.
+        """
         return matches(self.omit, structure)
 
     def label_of(self, structure: str) -> str | None:
-        """Return a structure's label. A name takes precedence over a pattern.
+        """Return the label that the rules give a SEG or RTSTRUCT structure of this name, or None if they give it none.
+
+        A label that lists the exact name takes precedence over one with a matching pattern.
 
         Raises:
             DicomError: the structure fits several labels.

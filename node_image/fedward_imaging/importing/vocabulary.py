@@ -1,4 +1,7 @@
-"""Decide whether a structure's name may become a label's. It is free text, and can name a patient or a doctor."""
+"""Decide whether the name of a structure in a SEG or RTSTRUCT file is safe to use as the name of a label.
+
+Structure names are free text, and can name a patient or a doctor.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,10 @@ def words_of(text: str) -> list[str]:
 
 
 def is_anatomical(name: str) -> bool:
-    """Return whether a name has only known terms. Two letters could be initials, and two numbers a date."""
+    """Return whether a structure's name consists only of words from a fixed medical vocabulary, and so names no person.
+
+    It may also have one single letter and one short number. Two letters could be initials, and two numbers a date.
+    """
     words = words_of(name)
     letters = [word for word in words if word in _LETTERS]
     numbers = [word for word in words if word.isdecimal() and len(word) <= 2]

@@ -20,7 +20,7 @@ _STILL_THERE = "the data set still has a case of a patient who has opted out; de
 
 @dataclass(frozen=True, slots=True)
 class _Person:
-    """A patient, with the names that the data set has or would have for one of their cases."""
+    """A patient of a DICOM import, with the names and paths by which an opt-out list can name one of their cases."""
 
     pseudonym: str
     patient_id: str
@@ -28,10 +28,13 @@ class _Person:
 
 
 def leave_out_withdrawn(catalogue: Catalogue, output: Output, report: ImportReport) -> None:
-    """Remove the studies of opted-out patients from the catalogue and the downloads, and report their pseudonyms.
+    """Remove the studies of opted-out patients from `catalogue`, the studies to import, and from the PACS downloads.
+
+    The patients are added to `report` by their pseudonyms.
 
     Raises:
-        CannotImportError: the opt-outs cannot be read, or new rules would need such a patient's studies.
+        CannotImportError: the opt-outs cannot be read, or changed rules would require such a patient's cases to be
+            imported again.
     """
     try:
         lines = read_opt_outs(output.folder).lines
@@ -67,7 +70,10 @@ def _imported(output: Output) -> list[_Person]:
 
 
 def _newcomers(catalogue: Catalogue, output: Output, imported: Sequence[_Person]) -> list[_Person]:
-    """Return the source's patients who are not `imported`, with any pseudonyms that they had before an erasure."""
+    """Return the patients who have studies in `catalogue` but are not among those already `imported`.
+
+    A patient whose data was erased earlier also gets their former pseudonyms, which an opt-out list may still use.
+    """
     known = {each.pseudonym for each in imported}
     declared = {case.partition("_")[0]: name for case, name in output.declarations.present.patients.items()}
     found = {output.people.pseudonym_of(info): info.patient_id for study in catalogue for info in _headers(study)}

@@ -38,7 +38,7 @@ class Grid:
 
     @property
     def ending(self) -> str:
-        """The ending of a label map on this grid."""
+        """The file extension for a label map on this grid: .png for a picture, and otherwise .nii.gz."""
         return ".png" if self.is_picture else ".nii.gz"
 
     @property
@@ -90,7 +90,10 @@ def _closest_axes(affine: bytes) -> NDArray[np.float64]:
 
 
 def turn_like(values: NDArray[Any], affine: Affine, target: Affine) -> tuple[NDArray[Any], Affine]:
-    """Return a view whose axes are ordered and directed like the target's, and its affine."""
+    """Flip and transpose `values`, which lie on `affine`, so that their axes follow those of the affine `target`.
+
+    Return the resulting view and its affine.
+    """
     orientation = _orientations.io_orientation(np.linalg.solve(target, affine))
     turned = _orientations.apply_orientation(values, orientation)
     return turned, affine @ _orientations.inv_ornt_aff(orientation, values.shape[:3])
@@ -104,7 +107,7 @@ def distance(first: Affine, second: Affine, shape: tuple[int, ...]) -> float:
 
 
 def coincide(first: Affine, second: Affine, shape: tuple[int, ...]) -> bool:
-    """Return whether no voxel lies off by more than half a voxel."""
+    """Return whether two affines place every voxel of an image of this shape within half a voxel of each other."""
     smallest_side = float(np.linalg.norm(second[:3, :3], axis=0).min())
     return distance(first, second, shape) <= smallest_side / 2
 
@@ -120,7 +123,10 @@ def is_invertible(affine: Affine) -> bool:
 
 
 def affine_of(steps: NDArray[np.float64], origin: NDArray[np.float64]) -> Affine:
-    """Build an affine from one row for each of two or three axes, in a space of two or three dimensions."""
+    """Build a 4 × 4 affine from the position of the first voxel and the step from voxel to voxel along each axis.
+
+    `steps` has a row for each of two or three axes. With two, the third axis is their unit normal.
+    """
     affine = np.eye(4)
     affine[: steps.shape[1], : len(steps)] = steps.T
     affine[: len(origin), 3] = origin

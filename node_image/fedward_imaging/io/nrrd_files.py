@@ -31,7 +31,7 @@ _LPS = (-1, -1, 1)
 
 
 def read_nrrd(path: Path) -> ImageFile:
-    """Read a file; axes that are not spatial become channels."""
+    """Read an NRRD file with its voxels, grid and segments. Axes that are not spatial become channels."""
     with path.open("rb") as stream:
         header = _read_header(stream)
         check_size(header["sizes"])
@@ -46,7 +46,7 @@ def read_nrrd(path: Path) -> ImageFile:
 
 
 def read_nrrd_grid(path: Path) -> Grid:
-    """Read only the header."""
+    """Return the shape and affine of an NRRD file, reading only its header."""
     with path.open("rb") as stream:
         header = _read_header(stream)
     axes = _spatial_axes(header)
@@ -54,7 +54,10 @@ def read_nrrd_grid(path: Path) -> Grid:
 
 
 def read_segments(path: Path) -> tuple[Segment, ...]:
-    """Read only the list of segments. A damaged file has none; reading it in full gives the reason."""
+    """Return the 3D Slicer segments that the header of an NRRD file lists, without reading its voxels.
+
+    A missing or damaged file gives an empty result. `read_nrrd` raises the error later.
+    """
     try:
         if not path.is_file():
             return ()
@@ -78,7 +81,10 @@ def _read_header(stream: BinaryIO) -> dict[str, Any]:
 
 
 def _read_values(header: dict[str, Any], stream: BinaryIO, path: Path) -> NDArray[Any]:
-    """Unpack no more than the header's sizes can hold; pynrrd would unpack everything first."""
+    """Read the voxels of an NRRD file, decompressing no more bytes than the sizes in its header allow.
+
+    pynrrd by itself would decompress everything first, however large it is.
+    """
     if header["encoding"] not in ("gzip", "gz", "bzip2", "bz2"):
         return np.asarray(nrrd.read_data(header, stream, str(path)))
     fields = {key.replace(" ", ""): value for key, value in header.items()}

@@ -24,7 +24,10 @@ class PaletteError(RefusedError):
 
 
 def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
-    """Read a 2D picture. For a mask, `labels` has the values that it may hold, which decide how a palette is read."""
+    """Read a 2D picture such as a PNG or JPEG file.
+
+    `labels` is None for a scan. For a mask it holds the allowed values, which decide how a palette is interpreted.
+    """
     # Given a path, Pillow maps a TIFF file into memory and then mixes up the sides of a turned one.
     with path.open("rb") as stream, _open(stream) as picture:
         # A camera's further frames (MPO) are previews.
@@ -52,7 +55,7 @@ def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
 
 
 def read_picture_grid(path: Path) -> Grid:
-    """Read only the header."""
+    """Return the size of a 2D picture as a grid with an identity affine, reading only the file's header."""
     with path.open("rb") as stream, _open(stream) as picture:
         return Grid((*picture.size, 1), np.eye(4), is_picture=True)
 

@@ -23,14 +23,20 @@ class Excess:
         self._flags: dict[str, list[bool]] = {TOO_LARGE: [], TOO_MANY_PIECES: []}
 
     def add(self, truth: NDArray[np.bool_], prediction: NDArray[np.bool_]) -> None:
-        """Compare the masks of a region. One that the case lacks is left out, since a single voxel would exceed it."""
+        """Record whether the predicted mask of one region is far larger than the true mask, or has far more pieces.
+
+        A region whose true mask is empty is skipped, because a single predicted voxel would already count as too large.
+        """
         if not truth.any():
             return
         self._flags[TOO_LARGE].append(bool(np.count_nonzero(prediction) > MOST_VOLUME_RATIO * np.count_nonzero(truth)))
         self._flags[TOO_MANY_PIECES].append(_pieces(prediction) > MOST_PIECES_RATIO * _pieces(truth) + SPARE_PIECES)
 
     def shares(self) -> dict[str, float]:
-        """Return the share of the case's regions with each kind of excess; nothing for a case without regions."""
+        """Return the share of the compared regions that were predicted too large, and the share with too many pieces.
+
+        The result is empty if no region was compared.
+        """
         return {name: float(np.mean(flags)) for name, flags in self._flags.items() if flags}
 
 

@@ -170,7 +170,7 @@ class _SqueezeExcitation(nn.Module):
 class _Merge(nn.Module):
     """A decoder block that doubles the resolution and merges a skip connection.
 
-    Narrowing both inputs and adding them takes a third of the work of concatenating them.
+    Both inputs are reduced to `width` channels and added, which takes a third of the work of concatenating them.
     """
 
     def __init__(self, below: int, beside: int, width: int) -> None:

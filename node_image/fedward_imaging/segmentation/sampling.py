@@ -58,13 +58,16 @@ class Draw:
 
 @dataclass(frozen=True, slots=True)
 class Samples:
-    """The source voxels of several crops, packed into three tensors, since each is sent between processes singly.
+    """The voxels from which several training crops will be made, as a DataLoader's worker sends them to the trainer.
+
+    They are packed into only three tensors, because each tensor is sent between the processes separately.
 
     Attributes:
         draws: the random choices for each crop.
         images: the flattened images (channels, *source), one after the other.
         labels: the flattened labels, one after the other.
-        parts: the `parts` table of each crop's case (see `Item`), one below the other.
+        parts: the lookup tables of the crops' cases, one below the other. A table has a row for each value in `labels`,
+            which says for each region whether such a voxel is outside (0), inside (1) or unknown (2).
         part_counts: the number of rows of each table.
     """
 
@@ -168,7 +171,10 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         )
 
     def _dropped(self, case: dict[str, Any], random: np.random.Generator) -> tuple[int, ...]:
-        """Drop each channel by chance, but never all that the case has."""
+        """Return the indices of the channels to set to 0 in a crop: the missing ones, and some chosen at random.
+
+        At least one of the case's channels is kept. The result is empty in a job without channel dropout.
+        """
         if not self._channel_dropout:
             return ()
         is_dropped = random.random(len(case["image"])) < self._channel_dropout
@@ -176,7 +182,10 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         return tuple(case["absent"] if is_dropped.all() else np.flatnonzero(is_dropped).tolist())
 
     def _blur(self, spacing: NDArray[np.float64], random: np.random.Generator) -> tuple[float, ...]:
-        """Return a blur that is as wide in millimetres along each axis of the crop."""
+        """Draw a random Gaussian blur for a crop, and return its standard deviation in voxels along each axis.
+
+        The blur has the same width in millimetres along all axes. The result is empty if the crop is not to be blurred.
+        """
         if not self._changes.blur or random.random() >= self._changes.probability:
             return ()
         is_long = np.greater(self.patch, 1)
@@ -184,7 +193,10 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         return tuple((is_long * width / spacing).tolist())
 
     def _corner(self, case: dict[str, Any], random: np.random.Generator) -> NDArray[np.int64]:
-        """Return the crop's first voxel. A crop lies within the case, or a smaller case within the crop."""
+        """Choose a random position for a crop, and return the index of the crop's first voxel in the case's image.
+
+        The crop lies within the image. Along an axis where the image is smaller, the image lies within the crop.
+        """
         shape = case["image"].shape[1:]
         room = np.subtract(shape, self.patch)
         lowest = np.minimum(room, 0)
@@ -219,7 +231,11 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         return parts[random.integers(len(parts))] if parts and random.random() < fraction else None
 
     def _turn(self, spacing: NDArray[np.float64], random: np.random.Generator) -> NDArray[np.float64]:
-        """Return a random rotation and scaling in millimetres, as a matrix for voxel indices."""
+        """Draw a random rotation and zoom for a crop, and return them as a 3 × 3 matrix that acts on voxel indices.
+
+        They are defined in millimetres, so that unequal spacing distorts nothing. Crops that are 2D or have thick
+        slices are changed only within the plane of their slices.
+        """
         angles = random.uniform(-self._changes.rotation, self._changes.rotation, 3)
         zoom = np.full(3, 1 + random.uniform(-self._changes.scaling, self._changes.scaling))
         flat_axes = np.flatnonzero(np.equal(self.patch, 1))
@@ -232,7 +248,10 @@ class Sampler(torch.utils.data.Dataset[Samples]):
 
 
 def _is_ignored(case: dict[str, Any]) -> torch.Tensor:
-    """Return for each value of a case's label map whether its voxels are ignored, being unknown for all regions."""
+    """Return for each value of a case's label map whether it means "unknown" for all regions.
+
+    Training ignores the voxels with such a value.
+    """
     return torch.all(case["parts"] == UNKNOWN, dim=1)
 
 
@@ -241,12 +260,15 @@ def _any_of(voxels: torch.Tensor, shape: Sequence[int], random: np.random.Genera
 
 
 def window(corner: Sequence[int], patch: Sequence[int]) -> Box:
-    """Return the voxels of a crop that is not turned; they can reach beyond the case."""
+    """Return the index slices of an unrotated crop of size `patch` that starts at `corner`.
+
+    They may reach beyond the image.
+    """
     return tuple(slice(start, start + length) for start, length in zip(corner, patch, strict=True))
 
 
 def source_sizes(draws: Sequence[Draw]) -> list[int]:
-    """Return the number of voxels in each crop's source."""
+    """Return for each crop the number of voxels that must be read from its case's image to make it."""
     return [math.prod(shape_of(draw.source)) for draw in draws]
 
 

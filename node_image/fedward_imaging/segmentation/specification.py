@@ -18,7 +18,7 @@ def is_softmax(plan: Plan) -> bool:
 
 
 def output_names(plan: Plan) -> tuple[str, ...]:
-    """Return what each output of the network stands for."""
+    """Return the name of each output channel of the network: the regions, preceded by "background" with softmax."""
     return plan.output_names
 
 
@@ -33,12 +33,15 @@ def slice_axis(plan: Plan) -> int | None:
 
 
 def has_slice_network(plan: Plan) -> bool:
-    """Return whether the network is a 2D one on an encoder that can be pretrained."""
+    """Return whether the job uses one of Fedward's 2D networks, which segment a volume slice by slice.
+
+    These are the ResNet U-Net, the MobileNet U-Net and the DINOv2 probe, whose encoders can be pretrained.
+    """
     return (plan.model.network or Network()).name in SLICE_NETWORKS
 
 
 def slice_plane(plan: Plan) -> list[int]:
-    """Return the axes of the pictures that a slice network receives. Other networks have none."""
+    """Return the two image axes that span a slice if the job uses one of Fedward's 2D networks, and otherwise []."""
     axes = range(len(plan.training.patch)) if has_slice_network(plan) else ()
     return [axis for axis in axes if axis != slice_axis(plan)]
 

@@ -32,10 +32,11 @@ Members = Sequence[tuple[Case, str]]
 
 
 def shareable_targets(folder: Folder) -> tuple[str, ...]:
-    """Return the targets whose classes may leave the site although no job has named them.
+    """Return the targets whose class names may be sent to the hub even before a job asks for them.
 
-    Values cannot show that they are no identifiers: a name is repeated like a class if a patient has many pictures,
-    and a folder for each patient looks like one for each class. So only dataset.json or the column's name decides.
+    These are the targets that dataset.json declares, or else those with a generic name such as "label" or "diagnosis".
+    The values are not used to decide this, because identifiers can look like classes: a patient's name is repeated if
+    the patient has many pictures, and a folder for each patient looks like one for each class.
     """
     if folder.declared_targets:
         return folder.targets
@@ -45,7 +46,10 @@ def shareable_targets(folder: Folder) -> tuple[str, ...]:
 
 
 def without_rare_findings(folder: Folder, targets: Sequence[str], members: Members, min_cases: int) -> tuple[str, ...]:
-    """Remove the targets that are findings, as in Effusion|Mass, of too few patients to be named outside the site."""
+    """Return `targets` without the findings that too few patients have for their names to leave the site.
+
+    A finding is a yes-or-no target that comes from a column with lists in its cells, such as "Effusion|Mass".
+    """
 
     def may_be_named(target: str) -> bool:
         return _may_be_named(_by_class(target, members).get(PRESENT, []), min_cases)
@@ -54,10 +58,12 @@ def without_rare_findings(folder: Folder, targets: Sequence[str], members: Membe
 
 
 def classes_beside(root: Path, layout: str) -> Folder | None:
-    """Read a segmentation data set again for its classes; None if it has no table of labels and declares no targets.
+    """Read a data set that has masks a second time, as a classification data set, to find the classes of its cases.
+
+    Return None if it has no table of labels and its dataset.json declares no targets.
 
     Raises:
-        RefusedError: its labels.csv cannot be followed.
+        RefusedError: its labels.csv is invalid.
     """
     files, _ = walk(root)
     if has_table(files):
@@ -86,12 +92,12 @@ def classes_beside_masks(folder: Folder, members: Members, min_cases: int) -> tu
 
 
 def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> tuple[TargetStatistics, ...]:
-    """Count the cases of each class.
+    """Count the cases in each class of each target, for the statistics of a site's data set.
 
     Args:
         targets: the names of the targets to count.
-        members: all cases of the statistics, whose number leaves the site too.
-        min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
+        members: all cases that the statistics cover, each with its patient. Their total leaves the site too.
+        min_cases: the fewest patients that a count may describe; 0 if the statistics stay at the site.
     """
     return tuple(_target(name, members, min_cases) for name in targets)
 

@@ -18,7 +18,10 @@ def equal_channels(image: NDArray[np.float32]) -> tuple[tuple[int, int], ...]:
 
 
 def describe_copies(names: Sequence[str], equal: Iterable[tuple[int, int]]) -> list[str]:
-    """Name each pair of equal channels, unless both are colours: a stain or a tint may leave those equal."""
+    """Return a message for each pair of identical channels. `equal` holds the pairs, as indices into `names`.
+
+    A pair of colour channels is skipped, because a stain or a tint can make those identical.
+    """
     return [
         f"channels {' and '.join(sorted((names[one], names[other])))} are the same image"
         for one, other in equal

@@ -162,7 +162,7 @@ def mask_of(scan: Scan, labels: Iterable[str]) -> NDArray[np.bool_]:
 
 
 def _profiles(mask: NDArray[np.bool_]) -> list[NDArray[np.int64]]:
-    """Count the voxels of each slice, along each axis."""
+    """Return, for each of a mask's three axes, the number of the mask's voxels in each slice along that axis."""
     plane = mask.sum(axis=2)
     return [plane.sum(axis=1), plane.sum(axis=0), mask.sum(axis=(0, 1))]
 
@@ -235,7 +235,10 @@ def _channel(values: NDArray[np.float32], foreground: NDArray[np.bool_], quantil
 
 
 def _sample(values: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Return some of the values, sorted. They are drawn at random, since a stride could follow a row of the grid."""
+    """Return a sorted random sample of an image's values, or all of them if there are few.
+
+    Taking every n-th value instead could hit the same column of the image again and again.
+    """
     if values.size > _SAMPLE:
         chosen = np.random.default_rng(0).integers(values.size, size=_SAMPLE)
         values = values[np.unravel_index(chosen, values.shape)]
@@ -249,7 +252,10 @@ def _distribution(ordered: NDArray[np.float32], quantiles: int) -> Distribution:
 
 
 def scale_of(values: NDArray[np.float32]) -> Scale:
-    """Classify one channel by where air and soft tissue lie. A lost or repeated intercept moves both by 1024."""
+    """Judge whether a channel's values are Hounsfield units, from the intensities at which air and soft tissue appear.
+
+    If a conversion has lost DICOM's rescale intercept or applied it twice, both are shifted by 1024.
+    """
     if values.min() == values.max():
         return Scale.CONSTANT
     ordered = _sample(values)

@@ -68,7 +68,9 @@ _OTHER_REMEDY = "Copy or export the case again, or move it out of the data set."
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """What a data set holds. `sides`, `account`, and the names in notices and problems must not leave the site.
+    """The result of checking and measuring every case of a data set.
+
+    `sides`, `account`, and the names of cases in `notices` and `problems` must not leave the site.
 
     Attributes:
         inspection: counts of cases.
@@ -77,11 +79,12 @@ class Survey:
         problems: why cases cannot be used.
         sides: the cases that a job uses, each with "training" or "validation".
         patients: the number of patients with a usable case.
-        small_groups: codes of the notices and problems that too few patients have, or lack, to be shared.
+        small_groups: the codes of the notices and problems that may not leave the site, because too few patients are
+            affected, or too few are not.
         account: how the data set's files and columns were understood.
         opted_out: the number of patients who are left out because they opted out; None without a list of opt-outs.
         brightness: the mean brightness pattern of the pictures, which stays at the site too.
-        set_aside: the number of cases that a person has set aside.
+        set_aside: the number of cases that "setAside" in dataset.json excludes from all jobs.
         declared_tests: the number of usable cases that the data set holds out for testing.
     """
 
@@ -213,7 +216,10 @@ def _is_repeated(notice: Notice, earlier: Sequence[Notice]) -> bool:
 
 
 def _unread_annotations(root: Path) -> tuple[Notice, ...]:
-    """Warn of outlines in a folder that is classified only because it has no masks."""
+    """Return a warning if a folder without masks holds files of an annotation tool, which must be imported to be used.
+
+    Without masks, the folder would otherwise be taken for a classification data set unnoticed.
+    """
     message = describe_annotations(walk(root)[0])
     remedy = f"To classify, name a target. To segment, {IMPORT_REMEDY}."
     return (Notice(NoticeCode.FILES_UNUSED, 1, message, remedy),) if message else ()
@@ -285,7 +291,10 @@ def _beyond_limits(error: ValidationError, cases: int) -> Notice:
 
 
 def problems_of(checked: Sequence[Checked[Any]], unopened: int) -> list[Notice]:
-    """Group the unusable cases by what is wrong with them."""
+    """Return one notice for each distinct problem that makes cases unusable, with the names of these cases.
+
+    `unopened` is the number of folders that could not be opened, which get a notice of their own.
+    """
     groups = defaultdict(list)
     for each in checked:
         if each.problem is not None:

@@ -22,7 +22,10 @@ EDGE = 320
 
 @dataclass(frozen=True, slots=True)
 class Slice:
-    """A picture, its plane with the direction from its left to its right edge, and the labels in it."""
+    """A drawn slice of a scan, with the names of the labels that it shows.
+
+    `plane` is a caption that names the anatomical plane and the direction from the picture's left edge to its right.
+    """
 
     picture: Image.Image
     plane: str

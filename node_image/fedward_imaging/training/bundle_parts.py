@@ -28,7 +28,11 @@ def engine_keys(config: ConfigParser) -> tuple[str, str]:
 
 
 def network_keys(config: ConfigParser, engines: tuple[str, str]) -> list[str]:
-    """Return the keys of the networks of the first engine that names any, or else `network_def` if that exists."""
+    """Return the keys under which a MONAI bundle's configuration defines its networks.
+
+    `engines` has the keys of the bundle's trainer and evaluator. The networks of the first of them that has any are
+    taken. If neither has one, the result is `network_def` if that key exists, and otherwise empty.
+    """
     for engine in filter(None, engines):
         if keys := [f"{engine}::{name}" for name in config[engine] if name.endswith("network")]:
             return keys
@@ -43,7 +47,7 @@ def as_one(networks: dict[str, torch.nn.Module]) -> torch.nn.Module:
 
 
 def build_network(config: ConfigParser) -> torch.nn.Module:
-    """Build on the CPU what the bundle trains."""
+    """Build, on the CPU, the network that a MONAI bundle trains. Several networks are returned in one `ModuleDict`."""
     config["device"] = torch.device("cpu")
     config.parse()
     return as_one({key: config.get_parsed_content(key) for key in network_keys(config, engine_keys(config))})

@@ -17,7 +17,10 @@ DESCRIPTION = "configs/fedward.json"
 
 
 class Description(Frozen):
-    """A model of a built-in task: fields of its plan, and a classifier's thresholds."""
+    """The settings that are needed to predict with a model of a built-in task, as stored in `configs/fedward.json`.
+
+    They are three sections of the job's plan and, for a classifier, its decision thresholds.
+    """
 
     version: Literal[1] = 1
     model: Model
@@ -41,7 +44,11 @@ class Description(Frozen):
 def describe(
     plan: Plan, label_values: Sequence[LabelValue] | None, thresholds: Mapping[str, float] | None = None
 ) -> Description:
-    """Describe a plan's model, with the values of its regions if they are known."""
+    """Extract from a plan the settings that are needed to predict with its model.
+
+    `label_values` gives each region's value in a predicted label map, if known. `thresholds` are a classifier's
+    decision thresholds.
+    """
     model = Model(
         task=plan.model.task,
         network=plan.model.network or Network(),

@@ -81,7 +81,7 @@ def half_precision(device: torch.device) -> torch.dtype | None:
 
 
 def mixed_precision(device: torch.device, half: torch.dtype | None) -> AbstractContextManager[object]:
-    """Return a context that computes in `half` where that is safe, or changes nothing without it."""
+    """Return a `torch.autocast` context for the dtype `half`, or a context that does nothing if `half` is None."""
     return nullcontext() if half is None else torch.autocast(device.type, half)
 
 

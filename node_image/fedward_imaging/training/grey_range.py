@@ -27,7 +27,7 @@ class Scaling(Protocol):
 
 
 def grey_range(values: NDArray[np.float32], normalization: Scaling) -> tuple[float, float]:
-    """Return the values of a channel that are shown as black and as white."""
+    """Return the intensities of a channel that become 0 (black) and 1 (white) in a classifier's input."""
     if lacks_eight_bits(values, normalization):
         return float(values.min()), float(values.max())
     if normalization.method == "window":

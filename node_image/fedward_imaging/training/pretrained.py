@@ -96,10 +96,10 @@ def _connection_problem(weights: PretrainedWeights) -> str | None:
 
 
 def copy_weights(folder: Path) -> None:
-    """Copy all pretrained weights into a folder that `VARIABLE` can name.
+    """Copy all pretrained weights that Fedward uses into a folder, for the variable FEDWARD_PRETRAINED to point to.
 
     Raises:
-        RefusedError: as `find_weights`.
+        RefusedError: NETWORK_INVALID if a file cannot be found or downloaded, or has the wrong digest.
     """
     for weights in PRETRAINED.values():
         source = find_weights(weights)

@@ -98,7 +98,9 @@ class Verdict:
         return self.broken is None
 
     def add(self, line: bytes) -> None:
-        """Check that a line is the chain's next record, and count it.
+        """Check that `line` is the next record of the audit log, and count it.
+
+        The record must have the next number, and contain the hash of the line before.
 
         Raises:
             ValueError: the line is damaged, or is not the next record.
@@ -139,7 +141,10 @@ def read_records(folder: Path) -> Iterator[dict[str, Any]]:
 
 
 def sealed_records(folder: Path) -> Iterator[dict[str, Any]]:
-    """Yield every record whose own seal matches, also those after a damaged one."""
+    """Yield every record of an audit log that matches its own checksum, even if earlier records are damaged.
+
+    The links between the records are not checked.
+    """
     for path in sorted(folder.glob("*.jsonl")):
         with path.open("rb") as file:
             while line := file.readline(MAX_LINE + 1):
@@ -347,9 +352,10 @@ class AuditLog:
         self._size += len(line)
 
     def _recover(self) -> dict[str, JsonValue]:
-        """Verify the log and find its end; return facts about an incomplete last line, which the next write removes.
+        """Verify the audit log, and find the position at which the next record is written.
 
-        Such a line was never acknowledged, so nothing that it describes has left the site.
+        If a crash has left an incomplete last line, return its file, text and length; the next write removes the line.
+        The write of such a line never returned, so nothing that it describes has left the site.
         """
         last = max(self._folder.glob("*.jsonl"), default=None)
         for path, number, line in _lines(self._folder):

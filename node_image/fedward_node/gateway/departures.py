@@ -52,10 +52,12 @@ class PartSize:
         return cls(len(counts), has_departures, cohort.changes.missing, is_whole, counts.total(), by_patient)
 
     def count_for(self, patients: int, total: int) -> int:
-        """Return the smallest count that takes at least this many patients, if a program counts `total` in the split.
+        """Convert a minimum number of patients into a minimum for the counts that a training program reports.
 
-        A total above the split's cases means that the program has cut them up, as into slices. Each case is then
-        assumed to have the same number of pieces. No count is enough in a split that the cohort leaves empty.
+        Return the smallest number of the split's items that is sure to come from at least `patients` patients. `total`
+        is the number of items that the program counts in the split. If that exceeds the split's cases, the program has
+        cut them up, as into slices, and each case is assumed to have the same number of pieces. For a split without
+        cases, return a number that no count reaches.
         """
         if patients <= 1 or self.cases_by_patient is None:
             return patients
@@ -72,10 +74,11 @@ class Departures:
         self._folder = state / "scored"
 
     def hide(self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize) -> None:
-        """Remove the scores from the outgoing message `leaving` if the split's patients changed since its first scores.
+        """Remove the scores from a message if the split's patients have changed since the split was first scored.
 
-        A marker then shows the hub that scores were withheld. The decision rests on the trainer's original message,
-        `received`, because what `minCases` has left in `leaving` can depend on a patient's class.
+        `leaving` is the message, on its way to the hub. A marker then shows the hub that scores were withheld. The
+        decision is based on `received`, the trainer's original message. `leaving` is not suitable for that, because
+        what `minCases` has removed from it can depend on a patient's class.
         """
         if not size.is_cohort_whole and leaving.summaries.HasField("label_check"):
             leaving.summaries.ClearField("label_check")  # it describes the training patients too

@@ -25,7 +25,10 @@ PROGRESS_BURST = 40
 
 
 class Rule(Enum):
-    """Why a field cannot carry a trainer's text or numbers out of the hospital unnoticed."""
+    """How the gateway keeps a trainer from using a field of a message to smuggle data out of the hospital.
+
+    These are the ways for fields that are not written to the audit log.
+    """
 
     CHOSEN = "the gateway chooses the value, or checks it against the job token"
     BOUNDED = "the trainer chooses among few values, at a limited rate"
@@ -34,7 +37,10 @@ class Rule(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Audited:
-    """The rule for a field that is written to the audit log before it leaves, as `facts` of an `event` record."""
+    """Marks a field of an outgoing message as one that the gateway writes to the audit log before it is sent.
+
+    `event` is the kind of audit record, and `facts` are the keys in that record that describe the field.
+    """
 
     event: str
     facts: tuple[str, ...]

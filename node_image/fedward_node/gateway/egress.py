@@ -136,7 +136,10 @@ def header(message: pb.UpdateHeader, min_cases: int, most_metrics: int = MOST_ME
 
 
 def privacy_loss(message: pb.UpdateHeader) -> tuple[float, float]:
-    """Return the ε and δ that the trainer reports, which do not leave."""
+    """Check and return the ε and δ that a trainer states in an update's header.
+
+    They are not copied to the hub's header.
+    """
     if not (0 <= message.epsilon < math.inf and 0 <= message.delta < 1):
         raise RefusedError(Reason.MALFORMED, f"a privacy loss of ε = {message.epsilon:.4g}, δ = {message.delta:.4g}")
     return message.epsilon, message.delta

@@ -24,7 +24,10 @@ Append = Callable[[str, Mapping[str, JsonValue]], None]
 
 @dataclass(frozen=True, slots=True)
 class StoredJob:
-    """A job of which the gateway has a cohort or a model. A local run with added rounds has several models."""
+    """A job for which the gateway stores a cohort or a delivered model.
+
+    `receipts` describes the stored models. There are several if a local run was continued with more rounds.
+    """
 
     job: JobIdentity
     dataset: str
@@ -118,7 +121,10 @@ class Retention:
 
 
 class PendingRecords:
-    """Audit records of another process in the gateway's pod. The gateway stays the only writer of the log."""
+    """A queue on disk for audit records that another process in the gateway's pod wants to have written.
+
+    The gateway moves them into the audit log, and so remains the log's only writer.
+    """
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "pending-records"

@@ -69,7 +69,7 @@ class Update:
                 self.values[place.start + start : place.start + stop] = source.read(name, start, stop)
 
     def scratch(self, size: int) -> Values:
-        """Return a new array in an unnamed file."""
+        """Return a new float32 array of `size` values that is mapped to a temporary file to save memory."""
         with tempfile.TemporaryFile(dir=self._folder) as file:
             # Reserved first, because a full disk would otherwise kill the process at the first access.
             _reserve(file, 4 * max(size, 1))
@@ -80,7 +80,7 @@ class Update:
         return _blocks(self.values)
 
     def read(self, name: str, start: int, stop: int) -> Values:
-        """Return elements of a tensor; this makes an update a `BlockSource`."""
+        """Return the flattened elements from `start` to `stop` of the tensor `name`."""
         first = self.tensors[name].start
         return self.values[first + start : first + stop]
 
@@ -194,7 +194,11 @@ def sparse_vector(rule: SparseVector, update: Update, random: Random) -> Guarant
 
 
 def _rate(distance: Reals) -> Reals:
-    """Return -ln(1 - p) for p = P(Laplace(1) ≥ distance); an exponential divided by it, rounded up, is geometric."""
+    """Return -ln(1 - p), where p is the probability that standard Laplace noise is at least `distance`.
+
+    Dividing a standard exponential random number by this rate, and rounding up, samples how many tries it takes until
+    the noise first reaches `distance`.
+    """
     half = 0.5 * np.exp(-np.minimum(np.abs(distance), 80.0))  # e⁻⁸⁰ never succeeds, but is still a float32
     return np.where(distance >= 0, -np.log1p(-half), math.log(2) - distance)
 

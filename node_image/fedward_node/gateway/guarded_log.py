@@ -49,7 +49,7 @@ class Paths:
         return Ledger(self.state / "ledger.db")
 
     def origin(self) -> dict[str, JsonValue]:
-        """Return the fields that identify this gateway in the audit log."""
+        """Return this gateway's site, federation and certificate fingerprint, which identify it in the audit log."""
         certificate = CertificateFolder(self.tls).current()
         fingerprint = certificate.x509.fingerprint(hashes.SHA256()).hex()
         identity = certificate.identity
@@ -75,12 +75,13 @@ def paused_gateway(paths: Paths) -> Iterator[None]:
 
 
 class GuardedLog:
-    """Opens the audit log only if it is intact and the ledger agrees with it.
+    """Keeps the gateway's audit log open only while the log is intact and the privacy ledger agrees with it.
 
     Args:
         paths: the gateway's folders.
-        show_uncharged: called with the number of rounds that the ledger lacks.
-        is_local: nobody administers this gateway, and its keys change with each run. Only the log itself is checked.
+        show_uncharged: called with the number of rounds that the audit log shows but whose ε is missing from the
+            ledger.
+        is_local: the gateway belongs to a local run, where keys change each time. Only the log itself is checked.
 
     Attributes:
         obstacle: why the log is closed, with the remedy; None while it is open.
@@ -101,7 +102,11 @@ class GuardedLog:
         log.append(event, facts)
 
     def refresh(self) -> None:
-        """Open or close the log. Call it every second, in a thread: after a change it reads the whole log."""
+        """Open the audit log if it may be written now, or close it if not.
+
+        It is closed, for example, while `fedward audit` works on it. Call this every second, in a thread, because it
+        may read and verify the whole log.
+        """
         with self._refreshing:
             try:
                 self._paths.state.mkdir(parents=True, exist_ok=True)

@@ -37,7 +37,10 @@ class _Request:
 
 
 class _ProgressLimit:
-    """A token bucket. Progress is not audited, so only little of it may leave."""
+    """A token bucket that limits how often a trainer's progress reports are passed on to the hub.
+
+    These reports are not written to the audit log, so they must not be able to carry much data.
+    """
 
     def __init__(self) -> None:
         self._left = float(PROGRESS_BURST)
@@ -54,7 +57,10 @@ class _ProgressLimit:
 
 
 class Outgoing:
-    """Turns a trainer's messages into those that the hub receives. Each method raises RefusedError as `egress` does."""
+    """Filters the messages of one trainer's session, so that the hub receives only what the job and the policy allow.
+
+    The methods raise RefusedError for a message with invalid values.
+    """
 
     def __init__(
         self,
@@ -96,7 +102,10 @@ class Outgoing:
                 self._round = 0
 
     async def hello(self, received: pb.Hello) -> pb.Hello:
-        """Audit and return the trainer's hello as the hub may receive it."""
+        """Filter a trainer's first message, write it to the audit log, and return the version that the hub may receive.
+
+        Numbers of cases that must not leave the site are set to 0.
+        """
         hello = egress.hello(received, self._token.min_cases)
         if self._cohorts is not None:
             self._cohorts.announce(self._token, received.validation_cases)
@@ -116,7 +125,10 @@ class Outgoing:
         return hello
 
     async def filter(self, message: pb.SiteMessage) -> pb.SiteMessage | None:
-        """Return a message that follows the hello as the hub may receive it; None if it is dropped."""
+        """Return the version of a trainer's message that the hub may receive, or None if the message is dropped.
+
+        This handles every message of a session except the first, which goes through `hello`.
+        """
         match message.WhichOneof("body"):
             case "heartbeat":
                 return pb.SiteMessage(heartbeat=pb.Heartbeat())

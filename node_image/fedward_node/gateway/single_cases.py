@@ -17,7 +17,10 @@ Mask = NDArray[np.bool_]
 
 @dataclass(frozen=True, slots=True)
 class Subgroup:
-    """The patients who have one value in a column; `members` has an entry for each case."""
+    """The patients who share one `value` in a subgroup `column`, such as "F" in "sex".
+
+    `members` says for each case of the evaluation whether it belongs to one of these patients.
+    """
 
     column: str
     value: str
@@ -25,7 +28,10 @@ class Subgroup:
 
 
 class Cases:
-    """The cases of one evaluation. Their patients are numbered from 0."""
+    """The per-case scores that a trainer has sent its gateway for one evaluation.
+
+    `patients` has the patient of each case, as a number from 0 upwards.
+    """
 
     def __init__(self, message: pb.SingleCases) -> None:
         self.message = message
@@ -44,9 +50,10 @@ class Cases:
         return values
 
     def subgroups(self, allowed: Mapping[str, Sequence[str]]) -> Iterator[Subgroup]:
-        """Yield the allowed groups, also empty ones. A patient is a member only if all of their cases are.
+        """Yield a subgroup for each column and value in `allowed`, even if it has no members.
 
-        No patient is thus in two groups of a column, on which the ε of noisy scores rests.
+        A patient is a member only if all of their cases have that value. No patient is therefore in two subgroups of
+        one column, which the privacy guarantee of noisy scores relies on.
         """
         for column, values in allowed.items():
             positions = self.column(self.message.subgroups, column)

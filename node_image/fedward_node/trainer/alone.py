@@ -19,7 +19,10 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class _Progress:
-    """The progress of training alone, from which a restarted trainer resumes. The hub's rules select the best model."""
+    """How far a site has come in training a model by itself, stored so that a restarted trainer can resume.
+
+    It also tracks the best round so far, by the same rules with which the hub selects a model.
+    """
 
     last_round: int
     trained: int = 0

@@ -115,7 +115,10 @@ def create_first_model(plan: Plan, output: Path, weights: Path | None = None) ->
 
 
 def program_environment(job: Path) -> dict[str, str]:
-    """Return the variables of a program that is started with this job file."""
+    """Return the environment for a training program: that of this process, plus a variable with the job file's path.
+
+    The variables that torchrun sets are removed.
+    """
     return {name: value for name, value in os.environ.items() if name not in _OF_TORCHRUN} | {VARIABLE: str(job)}
 
 

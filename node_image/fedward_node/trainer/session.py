@@ -82,13 +82,16 @@ class GatewayClient:
         return self._token.read_bytes()
 
     def attend(self, token: bytes) -> AttendCall:
-        """Open an `Attend` stream."""
+        """Open the gRPC stream `Attend`, on which the trainer receives the hub's instructions and sends its reports."""
         stub: FederationAsyncStub = FederationStub(self._channel(for_session=True))
         return stub.Attend(metadata=_metadata(token))
 
     @contextlib.asynccontextmanager
     async def until_silent(self) -> AsyncIterator[None]:
-        """Time out after `SILENCE_S` without a chunk: older gateways queue heartbeats behind a model."""
+        """Raise TimeoutError in the `with` block if it lasts too long while no chunk of a model download arrives.
+
+        Each chunk restarts the timer, because older gateways hold back heartbeats while they send a model.
+        """
         async with asyncio.timeout(SILENCE_S) as silence:
             self._silences.add(silence)
             try:
@@ -152,7 +155,7 @@ class GatewayClient:
             raise rpc.from_message(reply.refusal)
 
     async def keep_file(self, token: bytes, parts: AsyncIterator[pb.OwnFilePart]) -> None:
-        """Have the gateway keep one of the site's own files with the delivered model.
+        """Upload a file of this site, such as its local layers, for the gateway to store with the delivered model.
 
         Raises:
             grpc.aio.AioRpcError: it was refused, or the call broke.
@@ -161,7 +164,10 @@ class GatewayClient:
         await stub.KeepFile(parts, metadata=_metadata(token))
 
     async def read_cohort(self, token: bytes, initial: str, ancestors: Sequence[str] = ()) -> bytes:
-        """Return the job's cohort as JSON.
+        """Fetch the job's cohort from the gateway, as JSON.
+
+        `initial` is the plan's `model.initial`, and `ancestors` are the uids of the jobs that trained that model. The
+        gateway uses them to find the job that this one continues.
 
         Raises:
             grpc.aio.AioRpcError: it was refused, or the call broke.
@@ -181,9 +187,10 @@ class GatewayClient:
         await stub.KeepCohort(chunks, metadata=_metadata(token))
 
     def _channel(self, *, for_session: bool = False) -> grpc.aio.Channel:
-        """Return a channel that trusts the current authorities; earlier calls stay on theirs.
+        """Return a gRPC channel to the gateway that trusts the CA certificates now in the file.
 
-        The session has its own, so that heartbeats never queue behind a model.
+        Calls in progress keep their earlier channel. With `for_session`, a separate channel is used, so that heartbeats
+        never wait behind the transfer of a model.
         """
         trusted = self._authorities.read_bytes()
         key = (trusted, for_session)
@@ -193,7 +200,10 @@ class GatewayClient:
         return self._channels[key]
 
     async def _digest_so_far(self, part: Path) -> _PartDigest:
-        """Return the digest of an incomplete model; only what no earlier call has hashed is read."""
+        """Return the running SHA-256 of the partly downloaded model file `part`.
+
+        Bytes hashed before are not read again.
+        """
         with part.open("a+b") as file:
             if self._part is None or self._part.path != part or self._part.nbytes > file.tell():
                 self._part = _PartDigest(part)
@@ -282,7 +292,10 @@ def decide(reason: Reason, *, is_token_renewed: bool = False) -> Decision:
 
 
 def explain(error: Exception) -> RefusedError:
-    """Return a call's error as a refusal; broken connections and disks are reasons to retry."""
+    """Convert the error of a call to the gateway into a RefusedError with a reason code.
+
+    A broken connection becomes HUB_UNREACHABLE and a full disk STORAGE_FULL, after which the call may be retried.
+    """
     if isinstance(error, RefusedError):
         return error
     if isinstance(error, grpc.aio.AioRpcError):
@@ -294,12 +307,14 @@ def explain(error: Exception) -> RefusedError:
 
 
 class Session:
-    """Keeps an `Attend` stream open.
+    """The trainer's long-lived gRPC stream to the hub, which runs through the gateway and reconnects when it breaks.
+
+    It receives the hub's instructions, and sends heartbeats, progress and evaluations.
 
     Args:
         gateway: the site's gateway.
         hello: the first message of each stream.
-        throughput: returns the throughput in a stage.
+        throughput: returns the trainer's measured speed in a given stage, such as training.
         backoff: the pauses between attempts to connect.
 
     Attributes:
@@ -377,7 +392,7 @@ class Session:
             raise bad_scores
 
     async def _attend(self, call: AttendCall) -> None:
-        """Exchange messages until the stream ends."""
+        """Greet the hub on a new stream, wait for its welcome, and then exchange messages until the stream ends."""
         await call.write(pb.SiteMessage(hello=self._hello))
         message = await self._read(call)
         if message is None:
@@ -405,7 +420,11 @@ class Session:
             await asyncio.gather(sending, receiving, return_exceptions=True)
 
     async def _send(self, call: AttendCall, heartbeat_s: float) -> bool:
-        """Send messages until the stream ends; return whether the last one was the site's failure."""
+        """Send queued messages, and a heartbeat or progress report after `heartbeat_s` seconds without one.
+
+        Return True after sending the message that this site has failed and leaves the job, and False if the stream
+        ends.
+        """
         with contextlib.suppress(asyncio.InvalidStateError):  # the stream has ended; `_receive` raises the reason
             while self._failure is None:
                 message = None
@@ -420,7 +439,10 @@ class Session:
         return False
 
     def _status(self) -> pb.SiteMessage:
-        """Return the latest progress with the current throughput, or a heartbeat."""
+        """Return the message to send when nothing is queued: the latest progress, or else a heartbeat.
+
+        The trainer's current throughput is added to the progress.
+        """
         if self._progress is None:
             return pb.SiteMessage(heartbeat=pb.Heartbeat())
         message = pb.SiteMessage(progress=self._progress)

@@ -10,7 +10,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 
 class State:
-    """The models, evaluations and updates of one plan, in a folder that survives a restart."""
+    """Stores a trainer's models, evaluations and updates for one plan, in a folder that survives a restart."""
 
     def __init__(self, root: Path, plan: Plan) -> None:
         self._folder = root / plan.digest().hex()[:16]
@@ -37,9 +37,10 @@ class State:
         write_file(record, evaluation.SerializeToString())
 
     def update(self, round_number: int, model_digest: bytes) -> pb.UpdateHeader | None:
-        """Return the header of a round's complete update to this model, if there is one.
+        """Return the header of the update that was stored for this round and global model, if it is intact.
 
-        Syncing an update to disk would take much of a round, so its digest is checked: a power cut may have damaged it.
+        The update's file is checked against its digest, because a power cut may have damaged it. It is not synced to
+        disk when it is written, since that would take much of a round.
         """
         record = self.update_path(round_number).with_suffix(".pb")
         header = pb.UpdateHeader.FromString(record.read_bytes()) if record.exists() else None

@@ -75,27 +75,30 @@ _MAX_CLOCK_ERROR = timedelta(minutes=10)
 
 @dataclass(frozen=True, slots=True)
 class FederatedJobView:
-    """A FederatedJob as JSON, which needs much less memory than dictionaries; `uid` is the one in its plan."""
+    """A cached FederatedJob, kept as JSON text because that needs much less memory than dictionaries.
+
+    `uid` is the job's original uid, which its plan keeps using after a restore from a backup.
+    """
 
     key: Key
     uid: str
     text: bytes
 
     def read(self) -> dict[str, Any]:
-        """Return metadata, spec and status."""
+        """Parse the cached JSON, and return the FederatedJob's metadata, spec and status as a dictionary."""
         found: dict[str, Any] = json.loads(self.text)
         return found
 
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """A site's Lease.
+    """What the hub has read from the Lease that a site renews to show that it is connected.
 
     Attributes:
         renewed_at: when the site last renewed the Lease, by the hub's clock.
-        offer: what the site publishes; empty if that is invalid.
-        announced_ca: fingerprint of the CA that the hub wrote there.
-        statistics: the annotation with the statistics that it shares; read only when a plan is made.
+        offer: the status that the site publishes about itself in an annotation of the Lease; empty if it is invalid.
+        announced_ca: the fingerprint of the CA that the hub has written into the Lease for the site.
+        statistics: the annotation with the site's data set statistics; it is parsed only when a plan is made.
     """
 
     renewed_at: datetime
@@ -138,10 +141,10 @@ class HubSiteJobView:
     """The fields that the hub reads of a SiteJob in a site's namespace.
 
     Attributes:
-        answered: the attempt that the site's status is about.
-        admitted: the site would run the job.
+        answered: the number of the job's attempt that the site's status refers to.
+        admitted: whether the site has agreed to run the job.
         position: the job's position in the site's queue.
-        turn: the priority that the hub requests in the site's queue; None if release 0.2 wrote the SiteJob.
+        turn: the priority that the hub requests for the job in the site's queue; None if Fedward 0.2 wrote the SiteJob.
     """
 
     namespace: str
@@ -375,6 +378,6 @@ OwnedView = TypeVar("OwnedView", ChildView, pods.JobView)
 
 
 def own(cache: Cache[OwnedView], owner: Owner, name: str) -> OwnedView | None:
-    """Return a job's object of this name, unless it belongs to somebody else or is being deleted."""
+    """Return the cached Kubernetes object `name` if the job `owner` owns it and it is not being deleted; else None."""
     found = cache.get((owner.namespace, name))
     return found if found is not None and found.owner == owner.uid and not found.deleting else None

@@ -1,4 +1,4 @@
-"""Settings that a job leaves out, and that follow from its other settings."""
+"""Derive the defaults of those job settings that depend on the job's other settings."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ def training_of(spec: FederatedJobSpec) -> Training:
 
 
 def with_possible_profile(spec: FederatedJobSpec, capabilities: Capabilities) -> FederatedJobSpec:
-    """Turn the default of `training.coarseProfile` off if a site or the job's own image may be too old for it."""
+    """Return `spec` with an unset `training.coarseProfile` set to false, unless `capabilities` includes that feature.
+
+    The feature is missing if a site, or the job's own image, may run a Fedward version that is too old for it.
+    """
     is_default = spec.training.prediction_checks and spec.training.coarse_profile is None
     if not is_default or Capability.COARSE_PROFILE in capabilities:
         return spec

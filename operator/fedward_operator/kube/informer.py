@@ -146,7 +146,10 @@ class Informer:
         restarted: CountRestart = lambda *_: None,
         is_optional: bool = False,
     ) -> None:
-        """Create an informer. With `resync_s` it lists at that interval and does not watch, because Kopf does."""
+        """Create an informer that fills `cache` with the objects of one kind.
+
+        With `resync_s` it only lists them at that interval. This is for kinds whose watch events come from Kopf.
+        """
         self.kind, self.cache, self.synced = kind, cache, asyncio.Event()
         self._client, self._namespace, self._selector = client, namespace, selector or {}
         self._resync_s, self._failures = resync_s, 0

@@ -32,9 +32,9 @@ from fedward_protocol.datasets.cohort import KEY_FILE
 async def add_controllers(
     options: argparse.Namespace, manager: Manager, metrics: Metrics, resources: AsyncExitStack
 ) -> None:
-    """Create a hospital's caches and controllers. They keep working while the hub is away.
+    """Create the caches and controllers of a site's operator. They keep working while the hub is unreachable.
 
-    All requests come before anything is added, so that the call can be repeated if the API server is away.
+    All API requests are made before anything is added to `manager`, so that the call can be repeated if one fails.
     """
     client, namespace = manager.client, options.namespace
     secrets = SecretStore(client, namespace)

@@ -50,12 +50,12 @@ class ObservedSiteJob:
     """The state of a SiteJob, its trainer and its pods, from which the next step is decided.
 
     Attributes:
-        is_selected: the policy's concurrency allows it to run now.
-        trainer: Job of the current attempt.
-        not_created: why Kubernetes created no pod for it.
-        refused: why the API server refused an object.
+        is_selected: the job has one of the site's slots, so its trainer may run now.
+        trainer: the Kubernetes Job that runs the trainer in the current attempt.
+        not_created: why Kubernetes has created no pod for that Job.
+        refused: why the API server has refused to create one of the trainer's objects.
         place: the job's place in the queue, if it is not selected.
-        stranded: the remedy for a pod that does not stop.
+        stranded: the problem to report, with its remedy, if a trainer's pod does not stop.
         may_replace: another trainer can safely run although such a pod exists.
     """
 
@@ -171,7 +171,10 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
 
 
 def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJobDecision | None:
-    """Fail a trainer that keeps exhausting its node; a podFailurePolicy cannot tell that from a drained node."""
+    """Return a decision to fail the SiteJob if its pods have run their node out of memory or disk too often in a day.
+
+    Otherwise return None. A Job's podFailurePolicy cannot do this, since it cannot tell such evictions from a drain.
+    """
     since = conditions.show_time(seen.now - _EVICTIONS_WITHIN)
     evictions = sum(pod.exhausted_node and pod.created >= since for pod in pods)
     if evictions <= max(seen.spec.backoff_limit, 1):

@@ -43,10 +43,10 @@ class ObservedDatasets:
     """The datasets of a policy, and what is known about their inspections.
 
     Attributes:
-        inspect: the policy's annotation `fedward.io/inspect`.
-        before: the last results by dataset.
+        inspect: the policy's annotation `fedward.io/inspect`, which is changed to request new inspections.
+        before: the result of each dataset's last inspection.
         pods, not_created: each Job's pods, and why one could not be created, by the Job's uid.
-        in_use: datasets of running trainers.
+        in_use: the names of the datasets that running trainers use.
         is_isolated: every NetworkPolicy that allows inspection pods traffic has been accepted by the hospital.
     """
 
@@ -81,7 +81,10 @@ class _Step:
 
 
 def basis_of(dataset: Dataset, inspect: str, min_cases: int = 0) -> str:
-    """Return a digest of an inspection's inputs; a new inspection is due when it changes."""
+    """Return a hash of the settings that a dataset's inspection depends on. A new inspection is due when it changes.
+
+    `inspect` is the value of the policy's annotation `fedward.io/inspect`.
+    """
     volume = dataset.volume.model_dump(mode="json")
     content = [dataset.name, volume, dataset.format, inspect, *dataset.supplemental_groups]
     if dataset.share == "statistics":
@@ -260,7 +263,10 @@ def datasets_condition(results: Sequence[InspectedDataset], datasets: Sequence[D
 
 
 def opt_outs_condition(results: Sequence[InspectedDataset]) -> Finding:
-    """Return whether each line of the opt-outs named exactly one patient when its dataset was last inspected."""
+    """Return the policy's status condition OptOutsMatched, from the latest inspection of each dataset.
+
+    It is true if every line of the datasets' opt-out lists has matched exactly one patient.
+    """
     texts = []
     for each in results:
         check = each.opt_outs

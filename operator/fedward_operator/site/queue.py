@@ -26,10 +26,10 @@ _LEVELS = {Demand.FINISHING: 0, Demand.NEEDED: 1, Demand.STANDBY: 2}
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A job that the policy admits, and that has not ended.
+    """A job that competes for a slot at a site: the site's policy admits it, and it has not ended.
 
     Attributes:
-        turn: the priority that the hub requests in the site's queue; None with a hub of 0.2.
+        turn: the priority that the hub requests for the job in the site's queue; None if the hub runs Fedward 0.2.
         status: the SiteJob's status for the current attempt.
     """
 

@@ -1,4 +1,7 @@
-"""Decide when a trainer's volume and pods are deleted. They hold prepared scans, and names in scores and logs."""
+"""Decide when a trainer's volume and pods are deleted.
+
+They hold patient data: the preprocessed scans, and the names of cases in scores and logs.
+"""
 
 from __future__ import annotations
 

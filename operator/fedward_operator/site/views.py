@@ -1,4 +1,7 @@
-"""What the site role keeps of each object. The CLI imports this too, so it needs no API client."""
+"""The fields of each Kubernetes object that a site's operator keeps in its caches.
+
+The CLI imports this module too, so it must not depend on an API client.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,10 @@ class SiteJobView:
 
 @dataclass(frozen=True, slots=True)
 class PolicyView:
-    """A SitePolicy; a change of `inspect` requests new inspections of its datasets."""
+    """The cached fields of a SitePolicy.
+
+    `inspect` is its annotation `fedward.io/inspect`, which is changed to request new inspections of its datasets.
+    """
 
     name: str
     uid: str
@@ -61,7 +67,7 @@ class PolicyView:
 
 @dataclass(frozen=True, slots=True)
 class OwnedView:
-    """The metadata of a Secret or claim that belongs to a SiteJob."""
+    """The cached metadata of a Secret or PersistentVolumeClaim that belongs to a SiteJob."""
 
     owner: str
     controller: str
@@ -121,7 +127,10 @@ def view_owned(item: Object) -> OwnedView:
 
 
 def view_inspection_pod(item: Object) -> PodView:
-    """Return the view of an inspection's pod; its owner is the uid of its Job, because names are used again."""
+    """Reduce the pod of a dataset inspection to the fields that are cached, with its termination messages as `report`.
+
+    `owner` is set to the uid of the pod's Job, because later inspections reuse the Job's name.
+    """
     status = item.get("status") or {}
     containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
     states = [each.get("state") or {} for each in containers]

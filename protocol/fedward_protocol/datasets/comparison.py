@@ -30,7 +30,7 @@ _Labels = list[dict[str, LabelStatistics]]
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A warning about several sites.
+    """A warning that the data sets of several sites differ in a way that can harm a common model.
 
     Attributes:
         sites: the sorted names of the sites that lack something, or of all compared sites if none is at fault.
@@ -75,7 +75,7 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
 
 
 def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Difference]:
-    """Compare the names and the shares of the classes of some targets."""
+    """Return warnings about each of `targets` whose classes differ between the sites in their names or frequencies."""
     return [difference for target in targets for difference in _classes(sites, target)]
 
 
@@ -87,7 +87,7 @@ def listed(names: Iterable[str], most: int = 5, separator: str = ", ") -> str:
 
 
 def any_of(statements: Iterable[str]) -> str:
-    """Join statements of which at least one holds, each once and in alphabetical order."""
+    """Join the distinct statements in alphabetical order with ", or ", for a message in which at least one is true."""
     return listed(sorted(set(statements)), separator=", or ")
 
 
@@ -105,7 +105,11 @@ def _by_site(values: Mapping[str, str]) -> str:
 
 
 def solved_by(*, resamples: bool, resizes: bool, shares_channels: bool = False) -> tuple[NoticeCode, ...]:
-    """Return the codes of the warnings that do not matter if a job resamples, resizes or uses common channels."""
+    """Return the codes of the warnings about differing data that a job's own preprocessing makes irrelevant.
+
+    The arguments say whether the job resamples scans to one spacing, resizes them to one size, and uses only the
+    channels that all sites have.
+    """
     solved = [NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS] if resamples or resizes else []
     if resizes:
         solved.append(NoticeCode.UNITS_DIFFER)

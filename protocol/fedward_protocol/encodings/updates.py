@@ -1,4 +1,7 @@
-"""Updates in any format: packed, or the safetensors files that earlier releases exchange."""
+"""Compute, write, open and check the files in which sites send their updates.
+
+A file has either Fedward's compact format, which omits zeros, or the safetensors format of earlier releases.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ class Difference:
     before: BlockSource
 
     def read(self, name: str, start: int, stop: int) -> Values:
-        """Return after - before."""
+        """Return `after` minus `before` for the flattened elements from `start` to `stop` of the tensor `name`."""
         return self.after.read(name, start, stop) - self.before.read(name, start, stop)
 
 
@@ -38,7 +41,7 @@ class Without:
     names: Collection[str]
 
     def read(self, name: str, start: int, stop: int) -> Values:
-        """Return zeros, or the source's elements."""
+        """Return the flattened elements from `start` to `stop` of the tensor `name`; zeros if it is in `names`."""
         return np.zeros(stop - start, np.float32) if name in self.names else self.source.read(name, start, stop)
 
 

@@ -1,4 +1,7 @@
-"""The per-case results of comparing a site's labels with a model. They hold names and pictures, and stay there."""
+"""The per-case results of comparing a site's labels with a model's predictions.
+
+They hold the names of cases and pictures of scans, so they never leave the site.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from fedward_protocol.plan import Frozen, Plan
 
 
 class _Stored(Frozen):
-    """The base of the stored records. It ignores unknown fields, so that a later release's file can be read."""
+    """The base class of the stored results of a label check.
+
+    It ignores unknown fields, so that a file from a later release can be read.
+    """
 
     model_config = ConfigDict(extra="ignore")
 

@@ -1,4 +1,7 @@
-"""Compare the sites' evidence, and state in plain words what it shows about each site's labels."""
+"""Judge each site's labels by how well they agree with the model's predictions, compared with the other sites.
+
+The figures that a site reports for this are called its evidence. The hub's conclusion, in plain words, is a verdict.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +102,7 @@ def judge(
 
 
 def not_reported(plan: Plan) -> Verdict:
-    """Return the verdict for a site that has sent no evidence by the end of a job."""
+    """Return the hub's statement about a site that has reported no check of its labels by the end of a job."""
     why = "The site may have too few patients, a withdrawal, a policy that withholds the result, or an older Fedward."
     remedy = "Ask it to look at labels.html, or else at its trainer's log."
     if is_private(plan):
@@ -112,7 +115,10 @@ def not_reported(plan: Plan) -> Verdict:
 
 
 def describe_cause(evidence: Evidence) -> str:
-    """Return a sentence about the fault that many of a site's patients share; empty if there is none."""
+    """Return a sentence about a labelling fault that a site has found in many patients, such as two swapped labels.
+
+    The result is empty if the site has found none.
+    """
     if evidence.cause is None:
         return ""
     labels = " and ".join(evidence.swapped) if len(evidence.swapped) == 2 else "two labels"
@@ -188,24 +194,27 @@ def _on_shared_labels(own: Evidence, peer: Evidence) -> tuple[Estimate, Estimate
 
 
 def _is_found(label: Estimate) -> bool:
-    """Return whether the model segments a label well enough to judge it, which takes a Dice above 0.5.
+    """Return whether the model's Dice for a label is above 0.5, which is good enough to judge that label's masks by.
 
-    The Dice has one decimal, so exactly 0.5 may have been rounded up.
+    Exactly 0.5 does not count, because sites report the Dice with one decimal and it may have been rounded up.
     """
     return label.mean > _LEARNT
 
 
 def _mean_of(evidence: Evidence, labels: Sequence[str]) -> Estimate:
-    """Return the mean agreement of some labels.
+    """Return a site's Dice between its masks and the model's predictions, averaged over `labels`.
 
-    Their errors are averaged too, because they come from the same patients.
+    The labels' standard errors are averaged too, and do not shrink, because they come from the same patients.
     """
     estimates = [evidence.by_label[label] for label in labels]
     return Estimate(fmean(each.mean for each in estimates), fmean(each.error for each in estimates))
 
 
 def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
-    """Return a verdict if one label agrees far less than at most other sites, which a mean of many labels hides."""
+    """Return a warning if a site's Dice for one label is far lower than at most other sites, and otherwise None.
+
+    `own` holds the site's figures, and `peers` those of the others. A mean over many labels would hide such a label.
+    """
     for label, here in sorted(own.by_label.items(), key=lambda item: item[1].mean):
         others = [each.by_label[label] for each in peers.values() if label in each.by_label]
         if _is_most([_is_found(other) and _exceeds(other, here, _LEAST_SHORTFALL_OF_ONE_LABEL) for other in others]):
@@ -241,9 +250,10 @@ def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
 
 
 def _stands_out(own: Estimate, others: Sequence[Estimate]) -> bool:
-    """Return whether a site's size of a label differs from that at most other sites.
+    """Return whether a site draws a label clearly larger or smaller than most other sites do.
 
-    If the sites form two equal groups, only the group that is further from the model's outlines stands out.
+    Each estimate is the logarithm of a site's drawn size divided by the size that the model predicts. If the sites form
+    two equal groups, only those in the group that differs more from the model stand out.
     """
     least = math.log(_LEAST_SIZE_RATIO)
     is_wider = _is_most([_exceeds(own, other, least) for other in others])

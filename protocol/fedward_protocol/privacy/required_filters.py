@@ -16,9 +16,9 @@ FILTERS_ADDED = "FiltersAdded"
 
 
 def added_filter_warning(plan: Plan, applied: Iterable[str]) -> Advice | None:
-    """Return a warning if a site adds a filter with which a built-in task may learn much less.
+    """Return a warning if a site's policy adds a privacy filter that may keep a built-in task from learning much.
 
-    `applied` names all filters that run at the site, those of the job included.
+    `applied` names all filters that run at the site, including the job's own.
     """
     if not (plan.model.is_built_in and plan.rounds.count) or has_exact_head(plan):
         return None

@@ -1,4 +1,4 @@
-"""A site's summaries of one evaluation, and their form on the wire."""
+"""The sums and histograms that a site sends with an evaluation, and their conversion to and from protobuf."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Summaries:
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:
-        """Check that the summaries are bounded, possible, and belong to these metrics.
+        """Check that the sums and histograms are few enough, have possible values, and belong to `metrics`.
 
         Raises:
             RefusedError: BAD_METRICS.

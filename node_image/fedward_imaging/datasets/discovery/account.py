@@ -48,12 +48,12 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FileGroup:
-    """Files with one role.
+    """The files of a data set that are read in the same way, such as all scans, or all that are unused for one reason.
 
     Attributes:
         why: the reason why the files are unused, or "" for any other role.
         place: a pattern that covers their paths, such as images/*.png.
-        examples: the first paths.
+        examples: the paths of the first few files.
     """
 
     role: Role
@@ -73,7 +73,9 @@ class FileGroup:
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """How a folder was understood. Each file is in one group.
+    """A report for the user of how Fedward reads a data set's folder: which files are scans, masks, tables or unused.
+
+    Each file is in exactly one of the groups in `files`.
 
     Attributes:
         sources: where the "cases", the "classes", the "patients" and the "split" come from.
@@ -89,11 +91,17 @@ class Account:
     paths: Mapping[str, Any] = field(default_factory=dict)
 
     def groups(self, role: Role) -> list[FileGroup]:
-        """Return the groups with a role; only unused files have several."""
+        """Return the groups of files that are read as `role`.
+
+        Only unused files form several groups, one for each reason.
+        """
         return [group for group in self.files if group.role is role]
 
     def line(self) -> str:
-        """Return the account in one line."""
+        """Return the report as one line.
+
+        It counts the scans, masks and unused files, and says where the cases, classes, patients and split come from.
+        """
         files = ", ".join(str(group) for group in self.files if group.role in (Role.SCAN, Role.MASK))
         parts = [files, *(f"{topic}: {source}" for topic, source in self.sources.items())]
         if unused := self.groups(Role.UNUSED):
@@ -135,12 +143,12 @@ def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account
 
 
 def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Container[Path] = ()) -> Account:
-    """Account for the files that are given for prediction.
+    """Report which of the files given to `fedward predict` are read as scans, and which are unused.
 
     Args:
-        inputs: files and folders, as `find_scans` takes them.
-        cases: the scans that `find_scans` has found in `inputs`.
-        dicom: resolved paths of the files to leave out, because their series are accounted for instead.
+        inputs: the files and folders that the user has named.
+        cases: the scans that were found in `inputs`.
+        dicom: the resolved paths of DICOM files. They are left out, because they are reported by series instead.
     """
     files = []
     for given in inputs:
@@ -227,7 +235,10 @@ def _why_unused(path: Path, *, is_scan: bool) -> Unused:
 
 
 def _place(paths: Sequence[tuple[str, ...]]) -> str:
-    """Return a pattern such as {benign,malignant}/*.png."""
+    """Return a shell pattern that covers all `paths`, such as {benign,malignant}/*.png.
+
+    Each path is a tuple of names.
+    """
     if len(paths) == 1:
         return "/".join(paths[0])
     depth = min(map(len, paths)) - 1

@@ -56,10 +56,10 @@ def other_scans(
 
 
 def other_channels(folder: Folder) -> list[OfferedDescription]:
-    """Return the choices to offer if the several images of each case may not all be channels.
+    """Return settings of dataset.json to suggest if each case has several images, which may not all be channels.
 
-    There is one choice for each image alone, and one for all together. There are none if all images are named after
-    usual modalities.
+    There is one suggestion for using each image alone, and one for using all as channels. There are none if all images
+    are named after usual modalities.
     """
     drawn = [case for case in folder.cases if case.label or case.masks]
     if not drawn or len(folder.channels) < 2 or all(map(is_modality, folder.channels)):
@@ -75,12 +75,15 @@ def other_channels(folder: Folder) -> list[OfferedDescription]:
 
 
 def are_named_scans(root: Path, links: Sequence[Link]) -> bool:
-    """Return whether all scans of these pairs are named conventionally, such as img.png or images/1.png."""
+    """Return whether the scan in each scan-mask pair has a usual name for a scan, such as img.png or images/1.png."""
     return all(is_named_scan(root, scan.files[0]) for scan, _ in links)
 
 
 def are_named_after_masks(root: Path, links: Sequence[Link]) -> bool:
-    """Return whether each scan's path extends that of its mask, as an overlay's does."""
+    """Return whether, in each scan-mask pair, the scan's path has all the words of the mask's path and some more.
+
+    That suggests that the supposed scans were made from the masks, as 1_mask_overlay.png is from 1_mask.png.
+    """
     return all(_words(root, mask) < _words(root, scan.files[0]) for scan, mask in links)
 
 
@@ -133,7 +136,10 @@ def _words(root: Path, path: Path) -> set[str]:
 
 
 def _marks(root: Path, path: Path, shared: set[str]) -> tuple[Words, Words]:
-    """Return the words of a file's folders and of its name that are not `shared`, and name no split or mask."""
+    """Return the words that tell what kind of file `path` is: those in its folders' names, and those in its own name.
+
+    Words in `shared`, words for a split or for masks, and the numbers in the file's name are left out.
+    """
     known = {piece for word in shared for piece in (word, *pieces_of(word))}
 
     def own(words: Sequence[str]) -> Words:
@@ -159,9 +165,10 @@ def _alike(root: Path, images: Sequence[Path], links: Sequence[Link]) -> Iterato
 
 
 def _competes(root: Path, image: Path, scan: Path, mask: Path) -> bool:
-    """Return whether `image` could be the scan of `mask` instead of `scan`.
+    """Return whether `mask` could have been drawn on `image` instead of on `scan`, with which it is now paired.
 
-    Another split or class may repeat the numbers: healthy/raw/1 is no rival of sick/raw/1 for the mask sick/gt/1.
+    The folder of another split or class may use the same file numbers for other cases. For example, healthy/raw/1
+    cannot replace sick/raw/1 as the scan of the mask sick/gt/1.
     """
     if folder_split(folders_of(root, image)) not in (None, folder_split(folders_of(root, mask))):
         return False

@@ -18,9 +18,10 @@ Find = Callable[[Mapping[str, Any], Sequence[Path]], Folder]
 
 
 def usable_choices(choices: Iterable[OfferedDescription], find: Find) -> list[OfferedDescription]:
-    """Return the suggested dataset.json fields that yield at least one usable case.
+    """Of several suggestions for the settings of dataset.json, return those with which a case can be read.
 
-    If none does, the files are at fault and not the suggestions, so all are returned.
+    If no case can be read with any of them, the files themselves are faulty. All suggestions are then returned, with a
+    note that the files must be corrected first.
     """
     offered = list(choices)
     usable = [each for choice in offered for each in _tried(choice, find)]
@@ -28,9 +29,10 @@ def usable_choices(choices: Iterable[OfferedDescription], find: Find) -> list[Of
 
 
 def _tried(choice: OfferedDescription, find: Find) -> Iterator[OfferedDescription]:
-    """Yield a suggested set of dataset.json fields if one of its sample cases can be read.
+    """Yield `choice`, a suggestion for the settings of dataset.json, if one of its sample cases can be read with it.
 
-    If the files' grids differ, try again with "resampleTo" set to the channel that has the size of the masks.
+    If a case's files lie on different grids, try again with "resampleTo" set to the channel that has the size of the
+    mask. `find` lists the cases that given settings find among given files.
     """
     if not choice.sample:
         yield choice
@@ -53,7 +55,10 @@ def _tried(choice: OfferedDescription, find: Find) -> Iterator[OfferedDescriptio
 
 
 def _drawn_channel(folder: Folder) -> str | None:
-    """Return the one of several channels that has the size of the masks."""
+    """Return the first channel whose image has the same size as the mask, judging by the data set's first case.
+
+    Return None if no channel has that size, or if the case has only one image file.
+    """
     case = folder.cases[0]
     mask = read_grid(case.files[-1])
     if mask is None or len(case.image_files) < 2:

@@ -1,1 +1,4 @@
-"""What the values or colours of a data set's label maps mean. Discovery calls `with_legend` of `resolve`."""
+"""Work out which label each value or colour in a data set's label maps stands for. This mapping is called a legend.
+
+The entry point is `resolve.with_legend`.
+"""

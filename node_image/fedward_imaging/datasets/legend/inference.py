@@ -39,7 +39,10 @@ Summaries = Collection[Summary]
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """Inferred labels, the legend that maps stored shades to their values, and warnings about the assumptions."""
+    """The labels that were inferred from the contents of a data set's masks.
+
+    `legend` maps the values or colours in the files to the labels' values, and `notices` warns of what was assumed.
+    """
 
     labels: Labels
     legend: Legend = field(default_factory=Legend)
@@ -47,7 +50,7 @@ class Reading:
 
     @property
     def line(self) -> str:
-        """The line of dataset.json that declares these labels."""
+        """The "labels" line that a user can put into dataset.json to declare these inferred labels."""
         return setting("labels", declaration(self.labels, self.legend))
 
 
@@ -70,7 +73,11 @@ def infer(summaries: Summaries) -> Reading:
 
 
 def infer_colours(summaries: Summaries) -> Reading:
-    """Return a label for each colour. Its name holds the colour, so that sites with other labels agree on it."""
+    """Infer a label for each colour that is drawn in a data set's masks.
+
+    If there are several, each is named after its colour, as in colour_ff0000, so that sites agree on the names even if
+    they do not all use the same colours.
+    """
     masks = [each.in_colour() for each in summaries if each.is_mask]
     colours = _drawn_shades(masks, _PURE_COLOURS)
     if _are_too_many(colours, masks):
@@ -141,7 +148,10 @@ def _count_up(masks: Summaries) -> bool:
 
 
 def _are_too_many(shades: Collection[int], masks: Summaries) -> bool:
-    """Return whether there are more shades than a data set has classes. In an atlas, each mask has nearly all."""
+    """Return whether the masks have too many distinct values or colours (`shades`) for each to be a label.
+
+    Any number is accepted if the masks have nearly all of them on average, as the masks of an anatomical atlas do.
+    """
     held = sum(len(each.drawn) for each in masks)
     return len(shades) > _MOST_CLASSES and held < _NEARLY_ALL * len(shades) * len(masks)
 

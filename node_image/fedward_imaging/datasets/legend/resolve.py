@@ -91,9 +91,10 @@ def _by_colour_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path
 def _by_value_lists(
     folder: Folder, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
 ) -> Folder | None:
-    """Name the drawn values by the label lists of ITK-SNAP or Roboflow; None if the lists do not apply.
+    """Return the data set with its mask values named by the label files of ITK-SNAP or Roboflow.
 
-    Such a list often serves many studies, so labels that no mask has are left out.
+    `lists` holds the name of each value for each such file. A file often serves many studies, so labels that no mask
+    has are left out. Return None if the files do not describe these masks.
     """
     drawn = {value for each in summaries.values() for value in each.drawn}
     entries = sorted({(value, name) for own in lists.values() for value, name in own.items() if value in drawn})
@@ -130,7 +131,11 @@ def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists:
 def _by_lists(
     folder: Folder, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
 ) -> Folder | None:
-    """Give each mask a legend from its annotation tool's list; None if dataset.json names the labels differently."""
+    """Return the data set with each mask's values or colours mapped to labels by an annotation tool's label file.
+
+    `sources` gives each mask's label file, and `lists` the name of each value or colour in that file. Return None if
+    these files have a label that dataset.json does not declare.
+    """
     entries = {(shade, label_name(name)) for names in lists.values() for shade, name in names.items()}
     labels = folder.labels or numbered(name for names in lists.values() for name in names.values())
     values = {BACKGROUND: 0} | {label_name(name): min(own) for name, own in labels.items() if len(own) == 1}
@@ -181,7 +186,7 @@ def _with_declared_numbers(folder: Folder, paths: Sequence[Path]) -> Folder:
 
 
 def _palette_notices(folder: Folder, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[Notice, ...]:
-    """Warn of the masks whose palette pairs an index and a colour otherwise than most do."""
+    """Return a warning about the masks whose palette assigns colours to indices differently from most other masks."""
     usual: dict[int, int] = {}
     for (index, colour), _ in palette_pairs(summaries.values()).most_common():
         if colour not in usual.values():

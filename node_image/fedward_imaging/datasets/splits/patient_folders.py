@@ -28,7 +28,10 @@ _PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)(?
 
 
 def are_parts(names: Sequence[str]) -> bool:
-    """Return whether numbered folders only divide a collection, as fold_0 or images_part_1."""
+    """Return whether all folder names look like numbered portions of a data set, such as fold_0 or images_part_1.
+
+    Such folders do not stand for patients.
+    """
 
     def is_part(name: str) -> bool:
         pieces = [piece for word in folder_words(name) for piece in pieces_of(word)]
@@ -49,7 +52,11 @@ def are_collections(names: Collection[str]) -> bool:
 
 
 def are_surely_patients(members: Sequence[tuple[Case, str]]) -> bool:
-    """Return whether the folders of these cases are many, named like patients, or repeated in their files' names."""
+    """Return whether it is safe to assume that each folder holds one patient. `members` pairs cases with folder names.
+
+    It is safe if there are many folders or one for each case, if they are named like P01, or if each case's file name
+    contains the name of its folder.
+    """
     names = {name for _, name in members}
     are_repeated = all(name in case.files[0].name for case, name in members)
     return len(names) >= min(MANY_PATIENTS, len(members)) or are_named_patients(names) or are_repeated
@@ -68,9 +75,9 @@ def grouping_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
 
 
 def joining_level(root: Path, cases: Sequence[Case], patients: Sequence[str]) -> int | None:
-    """Return a folder depth that looks like one folder per patient, although `patients` splits one of these folders.
+    """Return a folder depth at which folders look like patients, although `patients` puts several patients in one.
 
-    `patients` has the present patient of each case. The result is None if there is no such depth.
+    `patients` has the patient that each case is assigned to now. The result is None if there is no such depth.
     """
     counts = _patient_counts(root, cases, may_be_named=True)
     paths = [(folders_of(root, case.files[0]), name) for case, name in zip(cases, patients, strict=True) if case.files]
@@ -82,7 +89,10 @@ def joining_level(root: Path, cases: Sequence[Case], patients: Sequence[str]) ->
 
 
 def _patient_counts(root: Path, cases: Sequence[Case], *, may_be_named: bool) -> dict[int, int]:
-    """Return the number of folders for each level that looks like patients."""
+    """Return, for each depth below `root` whose folders look like one folder per patient, the number of these folders.
+
+    With `may_be_named`, folders can count as patients even if their names have no digits.
+    """
     paths = [(folders_of(root, case.files[0]), case) for case in cases if case.files]
     counts = {}
     for level in range(1, max((len(folders) for folders, _ in paths), default=0) + 1):
@@ -97,7 +107,10 @@ def _patient_counts(root: Path, cases: Sequence[Case], *, may_be_named: bool) ->
 
 
 def folders_at(root: Path, cases: Sequence[Case], level: int) -> list[str | None]:
-    """Return each case's folder at a level, if it lies that deep."""
+    """Return for each case the name of its folder at depth `level`, or None if the case's file is not nested so deeply.
+
+    Depth 1 lies directly in `root`.
+    """
     paths = [folders_of(root, case.files[0]) if case.files else () for case in cases]
     return [folders[level - 1] if len(folders) >= level else None for folders in paths]
 
@@ -108,7 +121,12 @@ def is_class_of(case: Case, name: str) -> bool:
 
 
 def _count_patients(places: Sequence[Words], *, may_be_named: bool) -> int:
-    """Count the folders if they look like patients: numbered, each under one parent, and some with several scans."""
+    """Return the number of distinct folder names in `places` if the folders look like patients, and otherwise 0.
+
+    `places` has a folder path for each scan. Folders look like patients if most names have a digit, few names recur
+    under another parent, and some folders hold several scans. With `may_be_named`, names need no digit if there are
+    enough of them.
+    """
     sizes = Counter(places)
     names = sorted({place[-1] for place in sizes})
     if len(set(map(split_within, names)) - {None}) == len(names):

@@ -54,13 +54,20 @@ class Proposal:
 
 
 def propose(topic: Topic, rank: Rank, source: str, values: Iterable[tuple[Case, str | None]]) -> list[Proposal]:
-    """Return a list with one proposal that gives these cases these patients or splits; [] without `values`."""
+    """Record the patient, or the split, that one `source` such as a table gives each case in `values`.
+
+    `topic` says which of the two is given, and `rank` is the source's precedence. The result is a list of one
+    `Proposal`, or an empty list if `values` is empty.
+    """
     by_key = {_key(case): value for case, value in values}
     return [Proposal(topic, rank, source, by_key)] if by_key else []
 
 
 def proposals_in(cases: Sequence[Case], rank: Rank, source: str) -> list[Proposal]:
-    """Return proposals with the patients and splits that these cases already carry, as coming from `source`."""
+    """Record the patients and splits that `cases` already have as given by `source`, whose precedence is `rank`.
+
+    The result has at most one `Proposal` for the patients, and one for the splits.
+    """
     patients = propose(Topic.PATIENTS, rank, source, [(case, case.patient) for case in cases if case.patient])
     return patients + propose(Topic.SPLIT, rank, source, [(case, case.side) for case in cases if case.side])
 

@@ -13,7 +13,10 @@ def set_aside(folder: Folder) -> frozenset[str]:
 
 
 def set_aside_notices(folder: Folder) -> list[Notice]:
-    """Warn about "setAside" entries that name no case, by position only, because the patient may have withdrawn."""
+    """Return a warning if entries of "setAside" in dataset.json, the list of cases to leave out, match no case.
+
+    The warning gives the entries' positions and not their names, because a name may be that of an opted-out patient.
+    """
     found = set_aside(folder)
     positions = [str(position) for position, name in enumerate(_listed(folder), start=1) if name not in found]
     if not positions:

@@ -42,7 +42,7 @@ def folder_split(folders: Sequence[str]) -> str | None:
 
 @lru_cache(maxsize=4096)
 def is_container(name: str) -> bool:
-    """Return whether a folder's name says only that it holds images, or those of a split, as train_images does."""
+    """Return whether a folder has a generic name for images or a split, such as images or train_images."""
     words = folder_words(name)
     is_plain = all(split_named(word) or OF_IMAGES.fullmatch(word) or word == "set" for word in words)
     return bool(split_named(name) or OF_IMAGES.fullmatch(name) or (len(words) > 1 and is_plain))

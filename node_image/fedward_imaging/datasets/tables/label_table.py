@@ -33,7 +33,7 @@ class NoScanNamedError(ExplainedError):
 
 
 def read_label_table(path: Path, targets: Sequence[str]) -> Table:
-    """Read a table whose header names cases, patients or some of these targets."""
+    """Read a table of labels. Its header is recognised by usual column names for cases or patients, or by `targets`."""
     wanted = set(map(class_name, targets))
     return read_table(path, lambda name: columns.is_key(name) or class_name(name) in wanted)
 
@@ -66,7 +66,7 @@ class Layout:
 
 
 def lacks_header(table: Table, index: RowIndex) -> bool:
-    """Return whether a table's first row names a scan where the name of the column of scans should be."""
+    """Return whether a table has no header row, which shows in a first row that already names one of the scans."""
 
     def names_scans(column: int) -> bool:
         return 2 * sum(bool(index.find(cell)) for cell in table.values(column)) > len(table.rows)
@@ -85,10 +85,13 @@ def check_header(table: Table, index: RowIndex) -> None:
 
 
 def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description: Description) -> Layout:
-    """Find a table's columns. What dataset.json declares takes precedence over their names.
+    """Find which columns of a table of labels hold the scan, the patient, the split and each of `targets`.
+
+    A column that dataset.json declares takes precedence over one that is recognised by its name.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if a column is missing or ambiguous; NoScanNamedError is one.
+        RefusedError: DATASET_FORMAT_UNKNOWN if a column is missing or ambiguous. It is a `NoScanNamedError` if no
+            column names any scan.
     """
     scan = (
         columns.declared_column(table, description.columns["scan"], "scan") if "scan" in description.columns else None
@@ -123,9 +126,10 @@ class _CaseColumns:
         return len(set(self.found(column)) - {frozenset()})
 
     def candidates(self, targets: set[int]) -> list[int]:
-        """Return the columns that may name the scans, the likeliest first.
+        """Return the positions of the columns that may identify each row's scan, the likeliest first.
 
-        Column names count more than matches, because a running number would fit files named 1.png, 2.png, and so on.
+        A column's header counts more than whether its cells match scans, because a column of row numbers would also
+        match files named 1.png, 2.png, and so on. The columns in `targets` hold classes.
         """
         table = self.table
         others = [column for column in range(len(table.columns)) if column not in targets]
@@ -158,7 +162,10 @@ class _CaseColumns:
         return all(map(frozenset.issubset, self.found(column), self.found(self.patient)))
 
     def _of_other_scans(self, files: Sequence[int]) -> list[int]:
-        """Return those of the columns `files` that name mostly different scans, such as one for each eye."""
+        """Return those of the columns `files` whose cells mostly name scans that no column chosen before them names.
+
+        Several results mean that a row describes several scans, for example in a column for each eye.
+        """
         chosen: dict[int, frozenset[int]] = {}
         for column in files:
             scans = frozenset().union(*set(self.found(column)))
@@ -175,7 +182,9 @@ class _CaseColumns:
 def with_rows(
     table: Table, layout: Layout, index: RowIndex, description: Description, split: str | None = None
 ) -> list[Case]:
-    """Return the scans with their rows' values, and then a case with a fault for each row that names no scan.
+    """Return each scan as a case with the classes, patient and split that its rows in a table of labels give it.
+
+    After these comes a case that is marked as unreadable for each row that has a class but matches no scan.
 
     Args:
         table: the table of labels.
@@ -217,7 +226,10 @@ def with_rows(
 
 
 def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> frozenset[int]:
-    """Narrow matching scans to those in the folder of `split`, or else to those outside the test folder."""
+    """Narrow `found`, the positions of the scans that match a table's cell, to those in the folder of `split`.
+
+    If none lies there, return those outside the test folder. If `split` is None, return them all.
+    """
     if split is None:
         return found
     splits = {each: folder_split(folders_of(index.root, index.scans[each].files[0])) for each in found}

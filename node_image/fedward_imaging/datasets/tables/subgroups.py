@@ -1,4 +1,4 @@
-"""Read each case's subgroups from the tables of a data set. They are read like a table of labels."""
+"""Read which subgroups each case belongs to, such as its sex or scanner, from the CSV or Excel tables of a data set."""
 
 from __future__ import annotations
 
@@ -88,10 +88,12 @@ def _tables(root: Path, files: Sequence[Path], names: Sequence[str]) -> tuple[li
 def _cells(
     column: str, tables: Sequence[Table], faults: Sequence[TableError], index: RowIndex, description: Description
 ) -> dict[str, str]:
-    """Return the known cells of a column by case, from every table that has it and names scans.
+    """Return each case's value in a subgroup column, from all `tables` that have this column and name scans.
+
+    Cases without a value are left out. `faults` are the errors of the tables that could not be read.
 
     Raises:
-        RefusedError: such a table cannot be followed, or contradicts another one.
+        RefusedError: a table with this column is invalid, or contradicts another one.
     """
     for fault in faults:
         if class_name(column) in map(class_name, fault.columns):

@@ -58,15 +58,19 @@ class Table:
         return _title(self.path)
 
     def invalid(self, detail: str, remedy: str = "") -> TableError:
-        """Return the error for a table that cannot be followed."""
+        """Return the error for a fault in this table.
+
+        `detail` continues a sentence that begins with the table's name.
+        """
         return TableError(self.path, detail, self.columns, remedy)
 
 
 class TableError(ExplainedError):
-    """A table cannot be followed.
+    """A table is unreadable, ambiguous or contradictory.
 
     Attributes:
-        columns: the table's column names, if its header was read. They are not in the detail, which can leave the site.
+        columns: the table's column names, if its header was read. They are kept out of the error's message, because
+            that message may leave the site.
     """
 
     def __init__(self, path: Path, detail: str, columns: Sequence[str] = (), remedy: str = "") -> None:
@@ -75,12 +79,15 @@ class TableError(ExplainedError):
 
 
 def is_named_labels(path: Path) -> bool:
-    """Return whether a file is labels.csv, a near miss of that name, or such a spreadsheet."""
+    """Return whether a file is named labels.csv or something close to it, such as Label.tsv or labels.xlsx."""
     return _LABELS.fullmatch(path.name) is not None
 
 
 def _title(path: Path) -> str:
-    """Return a table's name for errors. File names other than labels.csv are withheld, as they may name a person."""
+    """Return what an error message calls a table: its file name if that is like labels.csv, else "the table of labels".
+
+    Other file names are withheld, because they may name a person.
+    """
     return path.name if is_named_labels(path) else "the table of labels"
 
 
@@ -114,7 +121,7 @@ def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
 
 
 def _read_workbook(path: Path, is_known: Callable[[str], bool]) -> Table:
-    """Read the sheet whose header has most known names."""
+    """Read the sheet of an Excel workbook whose header has the most column names that `is_known` accepts."""
     try:
         sheets = read_sheets(path)
     except WorkbookError as error:
@@ -153,7 +160,11 @@ def _table(path: Path, header: Row, found: Sequence[Row], advice: str) -> Table:
 
 
 def _best_header(first_rows: Sequence[Row], is_known: Callable[[str], bool]) -> tuple[tuple[int, ...], Row] | None:
-    """Return the rank and row of the likeliest header: the one with most known names, then with the usual width."""
+    """Return the row that is most likely a table's header, preceded by its sort key.
+
+    The result is None if no row has two filled cells. The row with the most column names that `is_known` accepts wins.
+    Among equals, the row with the most common number of cells does.
+    """
     rows = [row for row in first_rows if row.filled > 1]
     widths = Counter(len(row.cells) for row in rows)
     ranked = [((sum(map(is_known, row.cells)), widths[len(row.cells)], row.filled, -row.line), row) for row in rows]
@@ -176,7 +187,7 @@ def _first_rows(text: str, delimiter: str) -> list[Row]:
 
 
 def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
-    """Read the rows from the header on."""
+    """Parse the rows of a CSV text, beginning with the row `header`. Raise TableError if its quotes are broken."""
     first_line = header.line
     lines = io.StringIO(text, newline="").readlines()[first_line - 1 :]
     # A last line of our own shows whether a quote is still open; the strict reader would also refuse `"a" ,b`.

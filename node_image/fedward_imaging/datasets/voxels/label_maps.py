@@ -23,12 +23,13 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 @dataclass(frozen=True, slots=True)
 class LabelMap:
-    """A case's labels on their file's axes.
+    """A case's label map, in the axis order of its file.
 
     Attributes:
         file: the label image, with one channel of whole numbers.
         legend: the numbers in `file` by label. Where masks overlap, a number stands for several labels.
-        present: the data set's values that occur, and any others with too many voxels to be stray.
+        present: the values that occur in the map. One that the data set does not declare is left out if it has so few
+            voxels that it is probably an accident.
     """
 
     file: ImageFile

@@ -54,7 +54,10 @@ class Scan:
 
 @dataclass(frozen=True, slots=True)
 class Images:
-    """A scan without labels; `grid` is that of the file of `Case.grid_channel`, or else of its first channel."""
+    """All channels of a scan in memory, without labels.
+
+    `grid` is the voxel grid of the channel that "resampleTo" in dataset.json names, or else of the first channel.
+    """
 
     image: NDArray[np.float32]
     affine: Affine
@@ -153,13 +156,19 @@ def _has_label_for_background(labels: NDArray[np.uint16], legend: Labels) -> boo
 
 
 def read_labels(case: Case) -> tuple[NDArray[np.uint16], ImageFile]:
-    """Read the values of a case's label map, for `read_scan`. Only `read_case` follows masks and segments by name."""
+    """Read a case's single label-map file, and return its values on RAS axes and the file. `read_scan` takes both.
+
+    Separate mask files and named segments are not matched to labels here; `read_case` does that.
+    """
     file = read_label_map(replace(case, masks={}), {}).file
     return file.grid.to_ras(file.values[..., 0]).astype(np.uint16), file
 
 
 def read_scan(case: Case, channels: Sequence[str], labels: NDArray[np.uint16], label_file: ImageFile) -> Scan:
-    """Read a case's images and check that they lie on the grid of what `read_labels` returned."""
+    """Read a case's images, check that they lie on the grid of its label map, and return both as one scan.
+
+    `labels` and `label_file` are the results of `read_labels`.
+    """
     file = replace(label_file, values=label_file.grid.from_ras(labels)[..., None])
     return with_images(LabelMap(file, {}, frozenset()), case, channels)
 
@@ -167,7 +176,10 @@ def read_scan(case: Case, channels: Sequence[str], labels: NDArray[np.uint16], l
 def _read_channels(
     case: Case, channels: Sequence[str], findings: set[NoticeCode]
 ) -> tuple[NDArray[np.float32], ImageFile]:
-    """Return the image, and the file that gives its grid, without the voxels."""
+    """Read a case's channels into one array (channels, X, Y, Z), and return it with the file that defines its grid.
+
+    That file is returned without its voxels. A channel that the case is allowed to lack is filled with zeros.
+    """
     channels = [channel if channel in case.images else plain_channel(channel) for channel in channels]
     missing = lacking_channels(case, channels)
     if missing and not (case.may_lack_channels and len(missing) < len(channels)):

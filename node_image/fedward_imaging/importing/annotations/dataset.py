@@ -33,7 +33,10 @@ _TABLE = "imported-cases.csv"
 
 
 def list_pairs(folder: Path, masks: Mapping[Path, Path]) -> list[Case]:
-    """Return a case for each picture with its mask, and with the patient that its folders give."""
+    """Return a case for each entry of `masks`, which maps a picture's path to that of its mask.
+
+    If the pictures lie in folders that look like one folder per patient, the folder's name becomes the case's patient.
+    """
     cases = [Case(stem_of(path.name), {UNNAMED_CHANNEL: Volume(path)}, Volume(mask)) for path, mask in masks.items()]
     patients = grouping_folders(folder, cases)
     if not patients or are_collections(set(filter(None, patients))):
@@ -44,10 +47,10 @@ def list_pairs(folder: Path, masks: Mapping[Path, Path]) -> list[Case]:
 def remove_withdrawn(
     folder: Path, cases: Sequence[Case], lines: Sequence[Line], tables: Sequence[Path] = ()
 ) -> list[Case]:
-    """Delete the pictures and masks of the patients whom opt-outs may mean, and return the other cases.
+    """Delete the pictures and masks of every patient who may match a line of the opt-out list; return the other cases.
 
     Raises:
-        CannotImportError: One of the export's `tables` may assign pictures to patients, and cannot be followed.
+        CannotImportError: one of the export's `tables` may assign pictures to patients, but is invalid.
     """
     # Pictures of one name in different folders are different people, unless a folder joins them.
     counts = Counter(case.name for case in cases)

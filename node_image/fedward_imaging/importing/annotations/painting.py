@@ -72,7 +72,10 @@ def _areas(picture: Picture, size: Size, values: Mapping[str, int], note: Callab
 
 
 def _within(patch: Patch, size: Size) -> tuple[Box, NDArray[np.bool_]] | None:
-    """Return the part of a patch that is drawn and lies in the picture, with its box there."""
+    """Crop a rasterised shape to the bounding box of its pixels, as far as that box lies in a picture of this size.
+
+    Return the box in the picture and the cropped pixels, or None if the shape has no pixel in the picture.
+    """
     rows, columns = patch.pixels.shape
     place = (slice(patch.top, patch.top + rows), slice(patch.left, patch.left + columns))
     frame = relative(whole(size[::-1]), place)

@@ -75,7 +75,11 @@ class _File(Record):
 
 
 def read_qupath(path: Path, line_width: int | None = None) -> list[Picture]:
-    """Return the picture that the file is named after. The file is a collection of features, a list, or one feature."""
+    """Read a GeoJSON file from QuPath, and return a list of one entry: the picture that the file is named after.
+
+    The file may hold a GeoJSON feature collection, a list of features, or a single feature. Lines are drawn
+    `line_width` pixels wide, and are left out if that is None.
+    """
     document = read_document(path)
     if not isinstance(document, dict) or "features" not in document:
         document = {"features": document if isinstance(document, list) else [document]}

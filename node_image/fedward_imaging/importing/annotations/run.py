@@ -54,13 +54,15 @@ _EXIF_TURNED = "a picture is turned by its EXIF orientation, which some tools ig
 
 @dataclass(frozen=True, slots=True)
 class _Case:
-    """Where a picture comes from, and its path below images/.
+    """One annotated picture to import: its source file, and its path (`target`) below the data set's images/ folder.
 
     Attributes:
         source: the picture's file; None if the picture is embedded in its annotations.
         is_renamed: the annotations give the picture another name than its file has.
-        agreement: how well the picture's folders match those of its annotations.
-        peers: the annotation file, or the tool, with whose other pictures `agreement` is compared.
+        agreement: how well the folders in the picture's path match those in its annotations' path. A poor match
+            suggests another picture of the same name.
+        peers: the annotation file or tool that this picture belongs to. Its other pictures show what `agreement` is
+            usual.
     """
 
     source: Path | None
@@ -113,7 +115,11 @@ def _opt_outs(folders: Sequence[Path], report: ImportReport) -> list[Line]:
 
 
 class _Import:
-    """One import of annotations. It reads them twice, first for labels and names, to hold only one file in memory."""
+    """Converts one export of an annotation tool into a data set of pictures and masks.
+
+    The annotation files are read twice, so that only one is in memory at a time: first to collect the labels and the
+    pictures' names, and then to paint the masks.
+    """
 
     def __init__(self, export: Export, out: Path, report: ImportReport, line_width: int | None) -> None:
         self._line_width = line_width
@@ -218,10 +224,10 @@ class _Import:
         return _Case(source, self._target(source, picture), is_renamed, agreement, peers)
 
     def _target(self, path: Path, picture: Picture) -> Path:
-        """Return the path below images/ that a picture is copied to.
+        """Return the path below the data set's images/ folder to which the picture at `path` is copied.
 
-        It keeps the picture's patient and split folders. If these name no split, that of the annotations is put in
-        front.
+        The picture keeps its folders, because they may name its patient or split. If they name no split but the
+        annotations do, a folder for that split is put in front.
         """
         names = path.relative_to(self._export.root).parent.parts
         folders = [split_within(name) or "" if OF_IMAGES.fullmatch(name) else name for name in names]
@@ -229,7 +235,10 @@ class _Import:
         return Path(side or "", *folders, path.name)
 
     def _number_labels(self, drawn: Counter[str], defined: set[str]) -> dict[str, int]:
-        """Record the labels, and return the value of each `label_name`."""
+        """Give each drawn label a value for the masks, and return these values by the labels' normalised names.
+
+        The import's report receives the values, and the labels that are `defined` but drawn in no picture.
+        """
         labels = numbered(name for name, _ in drawn.most_common() if name != UNCLASSIFIED)
         values = {BACKGROUND: 0} | {label_name(name): min(own) for name, own in labels.items()}
         self._report.labels = {name: min(own) for name, own in labels.items()}
@@ -271,7 +280,11 @@ class _Import:
             self._outlined.add(image)
 
     def _account_for_others(self, used: set[Path]) -> None:
-        """Copy the opt-outs, which must go wherever the pictures go, and report all other files."""
+        """Copy the export's opt-out lists into the new data set, and report the files that are not in `used` as unused.
+
+        Opt-out lists are copied because they must stay with the pictures. Folders that cannot be opened are reported
+        too.
+        """
         if self._export.unopened:
             self._report.problems.add(str(self._export.root), "folders cannot be opened; correct their permissions")
         for path in self._export.files:
@@ -292,9 +305,9 @@ class _Import:
 
 
 def _strays(cases: Sequence[_Case]) -> set[_Case]:
-    """Return the cases whose picture lies in folders that match its annotations worse than is usual in this export.
+    """Return the cases whose annotations may have been paired with the wrong picture, one that only has the same name.
 
-    Such a picture may only share its name with the annotated one.
+    These are the cases in which the picture's folders match those of its annotations worse than is usual in the export.
     """
     agreements = defaultdict(list)
     for case in cases:

@@ -29,7 +29,7 @@ class AnnotationError(Exception):
 
 
 class Record(BaseModel):
-    """A part of a tool's file. Fields that are not needed are ignored."""
+    """The base of the pydantic models for the objects in an annotation tool's files. Unknown fields are ignored."""
 
     model_config = ConfigDict(allow_inf_nan=False, coerce_numbers_to_str=True, str_strip_whitespace=True)
 
@@ -92,7 +92,10 @@ def read_document(path: Path) -> Any:
 
 
 def parse(model: type[R], content: Any, place: str = "") -> R:
-    """Validate a part of a file, or raise AnnotationError with the first faulty field."""
+    """Validate `content` from an annotation file against a pydantic model, and return the parsed object.
+
+    Raise AnnotationError with the first faulty field. `place` is the dotted path of `content` within the file.
+    """
     try:
         return model.model_validate(content)
     except ValidationError as error:

@@ -54,7 +54,10 @@ _SEEDS = 2**32  # numpy's legacy generator, which MONAI seeds, takes no larger o
 
 
 def main() -> None:
-    """Take part in a job."""
+    """Run the job's MONAI bundle, training and evaluating in each round.
+
+    If the job has no data here, only create the initial model.
+    """
     job = fedward.job()
     bundle = Bundle(job.plan["model"]["bundle"]["files"], job.state / BUNDLE_FOLDER)
     bundle.check(job.plan["evaluation"]["metric"])
@@ -118,7 +121,10 @@ class Bundle:
         self._read("train")
 
     def _read(self, *names: str) -> None:
-        """Read configurations, the later ones over the earlier, and find the engines."""
+        """Merge the bundle's configuration files `names`, and find its trainer and evaluator.
+
+        Later files override earlier ones.
+        """
         self.config = ConfigParser()
         try:
             self.config.read_config([self._configs[name] for name in names])
@@ -245,7 +251,7 @@ class Bundle:
                 given.update({key: value for key, value in _WITHOUT_WORKERS.items() if key in given})
 
     def parts(self, kind: type) -> list[Any]:
-        """Return the objects of a class that the bundle has built."""
+        """Return the instances of the class `kind`, such as optimisers, that the bundle has created so far."""
         found = self.config.ref_resolver.resolved_content.values()
         return list({id(each): each for each in found if isinstance(each, kind)}.values())
 
@@ -399,7 +405,7 @@ def _workers_are_forks() -> bool:
 
 
 def _follow(engine: Engine, task: fedward.Task, stage: str, loss: float = math.nan) -> None:
-    """Report a step, and end the stage once the task is stopped."""
+    """Report an Ignite engine's progress to `task` after a step, and terminate the engine if the task is stopped."""
     state: Any = engine.state
     length = state.epoch_length or state.iteration
     cases = 0
@@ -419,7 +425,10 @@ def _cases(engine: Any) -> int:
 
 
 def _loss(output: Any) -> float:
-    """Return the loss in a trainer's output: a dictionary, or one for each item of the batch."""
+    """Return the loss from the output of a MONAI trainer's iteration, or NaN if the output has no scalar loss.
+
+    The output is a dictionary, or a list with a dictionary for each item of the batch, of which the first is used.
+    """
     first = output[0] if isinstance(output, list) and output else output
     loss = first.get("loss", math.nan) if isinstance(first, dict) else math.nan
     return float(loss) if _is_scalar(loss) else math.nan
@@ -438,7 +447,7 @@ def _seed_generators(seed: int) -> None:
 
 
 def _state(part: Any) -> dict[str, Any]:
-    """Copy the state of an optimiser or a schedule; schedules inside it have one of their own."""
+    """Copy the `state_dict` of an optimiser or a learning-rate scheduler, without nested schedulers."""
     return copy.deepcopy({name: each for name, each in part.state_dict().items() if not isinstance(each, LRScheduler)})
 
 

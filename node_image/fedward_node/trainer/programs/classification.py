@@ -48,7 +48,7 @@ _SAMPLE = 300
 
 
 def main() -> None:
-    """Take part in a job."""
+    """Check the job's settings, then train the classifier at this site: only a linear head, or the whole network."""
     job = fedward.job()
     plan = Plan.model_validate(job.plan)
     conflicts = classifier.conflicts(plan.model, plan.data, plan.training)
@@ -121,7 +121,10 @@ class _HeadTrainer:
             self._fit = exact_fit.ExactFit(features, classes_in(examples), counts)
 
     def take_round(self, tensors: head.Tensors, task: fedward.Task) -> dict[str, Any]:
-        """Update the head in place, and return further arguments of `task.submit`. A private round reports no loss."""
+        """Train the linear head in `tensors` in place for one round, and return keyword arguments for `task.submit`.
+
+        These are the number of steps and the training loss or, with differential privacy, the privacy loss instead.
+        """
         if isinstance(self._fit, PrivateFit):
             self._fit.take_round(tensors, task.round, self._plan)
             task.progress(1.0, cases=self._fit.patients)
@@ -176,9 +179,9 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
 
 
 def _counted_for_training(cases: Split[Example[Any]]) -> list[Example[Any]]:
-    """Return the cases that count as training cases, including those that have none of the job's classes.
+    """Return the cases that are reported as training cases, including those that have none of the job's classes.
 
-    The latter add nothing to a gradient. They count so that the reported number reveals no diagnosis.
+    Cases without such a class are not trained on. They are counted so that the reported number reveals no diagnosis.
     """
     return [*cases.training, *cases.unclassified[TRAINING]]
 

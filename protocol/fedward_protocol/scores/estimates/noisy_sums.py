@@ -1,10 +1,12 @@
-"""Scores as sums over patients, to which one patient adds a vector of length at most 1, whatever the model predicts.
+"""Represent scores as sums over patients, to which a gateway can add Gaussian noise for differential privacy.
 
-A gateway adds Gaussian noise to these sums. They add up over sites, and `noisy` estimates scores from them.
+Each patient adds a vector of length at most 1 to the sums, whatever the model predicts. The sums of several sites can
+be added, and the module `noisy` estimates scores from them.
 
-A mean has three entries: the number of patients, the sum of their scores, and that of the squares. A class has, for its
-cases and then for the others, the number of patients and how many more lie above each of `THRESHOLDS` than below.
-Each patient is in all entries of a group, not in one cell of a histogram, so most of the noise cancels in the AUC.
+A metric has three sums: the number of patients, the sum of their scores, and the sum of the squared scores. A class has
+one group of sums for its own cases and one for all other cases. A group holds the number of patients and, for each
+probability in `THRESHOLDS`, how many more patients lie above it than below. Each patient contributes to all sums of a
+group, and not to one cell of a histogram, so most of the noise cancels in the AUC.
 """
 
 from __future__ import annotations
