@@ -1,4 +1,7 @@
-"""A task's weights: those received, those returned, and those that stay at the site."""
+"""Load the global weights into a training program's model, and write the trained weights back.
+
+The tensors that `model.local` names are saved at the site instead of being sent.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,7 @@ class _Flattened:
 
 
 class Exchange:
-    """The weight files of one task."""
+    """Reads the global weights, and writes the trained weights, for one round or evaluation of a training program."""
 
     def __init__(self, current: Job, fields: Mapping[str, Any]) -> None:
         self._job = current
@@ -103,9 +106,9 @@ class Exchange:
         return torch.stack(distances).sum()
 
     def write(self, model: Model) -> FileDigest:
-        """Write the trained weights, or the update if the task names a format for it.
+        """Write the trained weights to the output file, or their change if the trainer asked for an update format.
 
-        Tensors named by `model.local` stay here; in the file they are unchanged.
+        The trained values of the tensors in `model.local` are saved at the site. The output has their received values.
         """
         before = TensorFile(self._model)
         received = before.tensors()
@@ -133,7 +136,7 @@ class Exchange:
         return self._write_update(shared, before, **self._update_format)
 
     def _write_update(self, after: Arrays, before: TensorFile, *, encoding: Encoding, packs: bool) -> FileDigest:
-        """Write `after` minus `before` as an update. The agent decides whether the file is synced to disk."""
+        """Write `after` minus `before` to the output file. Syncing it to disk is left to the trainer process."""
         try:
             with refusing_when_full(), self._output.open("wb") as file:
                 return write_update(file, Difference(_Flattened(after), before), before.layout, encoding, packs=packs)

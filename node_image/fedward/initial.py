@@ -158,7 +158,10 @@ def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Map
 
 
 def _check_trained(left_out: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> None:
-    """Refuse a job that would never train the tensors that were `left_out` of `model.initial`."""
+    """Raise RefusedError if the job would never train a tensor that could not be loaded from `model.initial`.
+
+    `left_out` names those tensors. `own` has the model's tensors, and `found` the initial weights.
+    """
     settings = plans.Model.model_validate(plan["model"])
     for name in left_out:
         if not plan["rounds"]["count"]:

@@ -22,7 +22,10 @@ _LINE_EVERY_S = 60.0
 
 
 class Preparation:
-    """Counts prepared cases from any thread. Outside a job it reports nothing."""
+    """Counts the cases that a training program has read and preprocessed, and reports the progress.
+
+    It may be used from any thread. It reports nothing if the program runs outside a job.
+    """
 
     def __init__(self, cases: int) -> None:
         self._cases = cases

@@ -28,16 +28,19 @@ class Random:
         return _to_unit(self._words(count))
 
     def exponential(self, count: int) -> Reals:
-        """Draw with mean 1."""
+        """Draw `count` numbers from the exponential distribution with mean 1."""
         return -np.log(self.uniform(count))
 
     def laplace(self, count: int) -> Reals:
-        """Draw with mean 0 and scale 1: an exponential of the high bits, with the lowest bit as its sign."""
+        """Draw `count` numbers from the Laplace distribution with mean 0 and scale 1.
+
+        The high bits of a random word give an exponentially distributed size, and its lowest bit gives the sign.
+        """
         words = self._words(count)
         return np.copysign(np.log(_to_unit(words)), (words & np.uint64(1)).astype(np.float64) - 0.5)
 
     def normal(self, count: int) -> Reals:
-        """Draw with mean 0 and variance 1 (Box & Muller, 1958)."""
+        """Draw `count` numbers from the standard normal distribution (Box & Muller, 1958)."""
         radius, angle = self.uniform(count + count % 2).reshape(2, -1)
         radius = np.sqrt(-2 * np.log(radius))
         angle *= 2 * math.pi

@@ -91,7 +91,10 @@ def diagnose(objects: Sequence[Object]) -> list[ObjectProblem]:
 
 
 def _missing_limits(operator: Object) -> Iterator[ObjectProblem]:
-    """Yield the limits that a hub lacks, given its operator's Deployment. Upgrades do not add them."""
+    """Yield a warning if the hub operator's Deployment is not restricted to certain namespaces.
+
+    An upgrade of the chart does not add that restriction.
+    """
     if not option_of(operator, "--research-namespace"):
         message = (
             "the operator may read every Secret of this cluster, and start pods in every namespace; "
@@ -101,7 +104,7 @@ def _missing_limits(operator: Object) -> Iterator[ObjectProblem]:
 
 
 def missing_limit(reason: str, message: str) -> ObjectProblem:
-    """Return the warning about a limit that a new hub has and this one lacks."""
+    """Return a warning that this hub lacks a security restriction which a newly installed hub has."""
     return ObjectProblem(Level.WARNING, "hub", reason, message, "read docs/how-to/share-a-hub.md")
 
 

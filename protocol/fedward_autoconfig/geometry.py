@@ -147,7 +147,10 @@ def _native_spacing(pool: Pool) -> tuple[list[float], str]:
 
 
 def _coarsen(pool: Pool, spacing: list[float], most_voxels: int) -> list[float]:
-    """Enlarge the finest spacings first, until the median scan has at most so many voxels."""
+    """Return `spacing` with its finest axes coarsened until the median scan has at most `most_voxels` voxels.
+
+    No axis is coarsened beyond `COARSEST_SPACING`.
+    """
     while math.prod(pool.shape(spacing)) > most_voxels and min(spacing) < COARSEST_SPACING:
         finest = min(float(f"{1.02 * min(spacing):.3g}"), COARSEST_SPACING)
         spacing = [max(step, finest) for step in spacing]
@@ -179,7 +182,10 @@ def _largest_patch(
 
 
 def _shrinking_views(shape: Size, spacing: Sequence[float]) -> Iterator[Size]:
-    """Yield candidate patch sizes, the largest first. Each shortens the axis that covers most of the scan."""
+    """Yield candidate patch sizes, the largest first.
+
+    Each next size is shorter along the axis on which the patch covers the largest share of the scan's `shape`.
+    """
     cube_mm = (_LARGEST_PATCH[len(shape)] * math.prod(spacing)) ** (1 / len(shape))
     view = [min(length, math.ceil(cube_mm / step), _LONGEST_EDGE) for length, step in zip(shape, spacing, strict=True)]
     yield tuple(view)
@@ -190,7 +196,10 @@ def _shrinking_views(shape: Size, spacing: Sequence[float]) -> Iterator[Size]:
 
 
 def _accepted_patch(draft: Draft, view: Size, spacing: Sequence[float]) -> Size:
-    """Round a size up to one that the network accepts; at quick effort rather down, since padding costs steps."""
+    """Round the patch size `view` up to multiples that the network accepts.
+
+    With the effort `quick`, it is rounded down more often than up, because a larger patch leaves time for fewer steps.
+    """
     multiples = topology_for(draft, view, spacing, exact=False).multiples
     slack = 2 / 3 if draft.is_quick else 0
     deepest = [max(1, math.ceil(length / multiple - slack)) for length, multiple in zip(view, multiples, strict=True)]

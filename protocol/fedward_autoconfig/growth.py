@@ -1,4 +1,4 @@
-"""Let a job that starts from an earlier model learn the labels that its data have gained."""
+"""Let a job that starts from an earlier model also learn the labels that the sites have annotated since then."""
 
 from __future__ import annotations
 

@@ -49,7 +49,10 @@ class Grid:
 
 
 def trained_labels(regions: Regions | None, site: Statistics) -> Iterator[LabelStatistics]:
-    """Yield a site's labels that belong to one of a job's regions. A job on BraTS names none, and uses all labels."""
+    """Yield the statistics of a site's labels that belong to one of the job's `regions`.
+
+    If `regions` is None, as in a job with the BraTS defaults, all labels are yielded.
+    """
     if regions is None:
         return iter(site.labels)
     names = [name for labels in regions.values() for name in labels]
@@ -73,7 +76,10 @@ def ceilings(regions: Regions | None, sites: Iterable[Statistics], grid: Grid) -
 
 
 def state_ceilings(draft: Draft, pool: Pool) -> None:
-    """If scans are downsampled, add the Dice that their true masks keep to the stated reason for the resolution."""
+    """Extend the recorded reason for the chosen spacing or resizing, if that downsamples any site's scans.
+
+    The added text gives the Dice between the true masks and their resampled versions, which a model can hardly beat.
+    """
     resizes = draft.get("training.resize")
     across = Network.model_validate(draft.get("model.network") or {}).slice_axis(pool.dimensions)
     size = draft.get("training.pictureSize") or draft.get("training.patch")

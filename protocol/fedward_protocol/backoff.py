@@ -1,4 +1,4 @@
-"""Waiting times between attempts."""
+"""Compute how long to wait before retrying something that has failed."""
 
 from __future__ import annotations
 

@@ -38,7 +38,9 @@ def parse_quantity(text: str) -> Decimal:
 
 
 def read_variable(name: str) -> int | None:
-    """Return the value of one of this module's variables; None if it is unset or empty.
+    """Return the value of an environment variable that holds a size or a count; None if it is unset or empty.
+
+    `name` must be one of the variable names that this module defines.
 
     Raises:
         ValueError: the value is not a valid size or count.

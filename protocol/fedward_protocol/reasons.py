@@ -78,7 +78,7 @@ class Reason(StrEnum):
 
     @property
     def first_code(self) -> str:
-        """This code as peers of the first release spell it, with "WorkOrder" in place of "JobToken"."""
+        """This reason code as the first release spells it, with "WorkOrder" in place of "JobToken"."""
         return self.value.replace("JobToken", "WorkOrder")
 
 

@@ -104,7 +104,7 @@ def combine(shares: Mapping[int, bytes]) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Mask:
-    """A stream of random words from AES-128-CTR, to be added or subtracted."""
+    """A stream of random 32-bit integers from AES-128-CTR that hides an update by being added or subtracted."""
 
     key: bytes
     is_negative: bool = False
@@ -143,11 +143,11 @@ def resolution(plan: Plan, exponent: int) -> float:
 
 
 class FixedPoint:
-    """Values as 32-bit integers whose sum over all sites does not overflow.
+    """Converts an update's values to and from 32-bit integers, scaled so that their sum over all sites cannot overflow.
 
     Args:
         layout: The layout of an update. Its order does not depend on the file that the hub sends as the model.
-        ranges: The exponent of each tensor's range, as `exponents` returns them.
+        ranges: For each tensor the exponent e, such that its values must lie within ±2^e.
     """
 
     def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int]) -> None:
@@ -178,7 +178,10 @@ class FixedPoint:
         return scaled.astype(np.int32).view(np.uint32)
 
     def decode(self, name: str, total: Words, samples: int) -> Values:
-        """Return the weighted mean, given the sums of values and of samples."""
+        """Convert a block of the tensor `name`, summed over the sites, back into the weighted mean of their updates.
+
+        `samples` is the sum of the sites' weights.
+        """
         return total.view(np.int32) * np.float32(self._units[name] * self._cap / samples)
 
 
@@ -188,7 +191,7 @@ def word(number: int) -> Words:
 
 
 def apply_masks(masks: Iterable[Mask], words: Words, first: int) -> Words:
-    """Add masks to the words of a vector from `first` on, in place."""
+    """Apply all `masks` in place to `words`, the part of an encoded update that begins at the index `first`."""
     for mask in masks:
         mask.add_to(words, first)
     return words

@@ -185,7 +185,7 @@ class Layout:
 
     @property
     def has_room_for_covariance(self) -> bool:
-        """Whether the model's tensor of scan statistics has room for a covariance matrix, as in version 0.5."""
+        """Whether the model has a tensor sized for a covariance matrix of its training scans, as in version 0.5."""
         return SCAN_PROFILE in self.offsets and self.spec(SCAN_PROFILE).size == COVARIANCE_PROFILE_LENGTH
 
     def spec(self, name: str) -> TensorSpec:
@@ -217,7 +217,7 @@ def blocks(layout: Layout, size: int = BLOCK) -> Iterator[tuple[str, int, int]]:
 
 
 class BlockSource(Protocol):
-    """Anything that returns a model's elements by range."""
+    """An object from which any range of a tensor's elements can be read, without loading the whole tensor."""
 
     def read(self, name: str, start: int, stop: int) -> Values:
         """Return the flat elements start…stop of the tensor `name`, as fp32."""
@@ -243,12 +243,12 @@ class TensorFile:
         return stored[start:stop].astype(np.float32, copy=False)
 
     def tensors(self) -> dict[str, Values]:
-        """Return all tensors in their shapes, as `read` does."""
+        """Return all tensors by name, as fp32 in their own shapes. Those stored as fp32 are read-only views."""
         return {spec.name: self.read(spec.name).reshape(spec.shape) for spec in self.layout.specs}
 
 
 class TensorWriter:
-    """Writes tensors in the order of the layout; see `writing`."""
+    """Writes a safetensors file piece by piece, in the order of its header. `writing` creates one."""
 
     def __init__(self, file: IO[bytes], layout: Layout) -> None:
         self._file, self._layout, self._hash = file, layout, hashlib.sha256(layout.header)
@@ -324,7 +324,7 @@ def has_covariance(tensors: Mapping[str, NDArray[np.floating]]) -> bool:
 
 
 def encode_update(path: Path, source: BlockSource, model: Layout, encoding: Encoding) -> FileDigest:
-    """Write an update of `model` durably; see `write_update`.
+    """Write an update of `model` to `path` as a safetensors file, replacing the file atomically and durably.
 
     Raises:
         RefusedError: STORAGE_FULL; nothing is left behind then.

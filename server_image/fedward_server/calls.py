@@ -30,7 +30,7 @@ async def refusing(job: Job, call: str, site: str, context: Context) -> AsyncIte
 
 
 def count_refusal(job: Job, error: RefusedError, site: str, call: str) -> None:
-    """Count and log a refusal."""
+    """Log that the aggregator has refused a site's gRPC call, and count it for the metrics."""
     job.metrics.refused(site, error.reason)
     if site in job.plan.sites:
         job.connections.of(site).refusals += 1

@@ -123,7 +123,10 @@ class Job:
         self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) else None)
 
     def _take_fetched(self, site: str) -> int:
-        """Return and reset the bytes that a site has requested for download; 0 stands for one whole model."""
+        """Return and reset the number of bytes that a site has requested for download.
+
+        The result is 0 if that number equals the size of the latest model.
+        """
         fetched = self.connections.of(site).fetched
         nbytes = sum(fetched.values())
         fetched.clear()

@@ -48,18 +48,21 @@ class Patches:
     def add(
         self, round_number: int, before: Path, base: bytes, after: Path, made: FileDigest, encoding: Encoding
     ) -> FileDigest:
-        """Write the patch of a round, and return the digest of the round's model.
+        """Write the delta from the previous model to a round's new one, and return the new model's digest.
+
+        With a lossless encoding, the delta is skipped if too much has changed or the disk is full.
 
         Args:
             round_number: the round of the new model.
             before: the previous model.
             base: the digest of `before`.
-            after: the aggregated model. Where the encoding rounds, it is replaced by the result of the patch.
+            after: the aggregated model. With a lossy encoding, it is replaced by `before` plus the delta, which is what
+                the sites will have.
             made: the digest of `after`.
             encoding: the job's transport encoding.
 
         Raises:
-            RefusedError: STORAGE_FULL or NOT_FINITE, only where the encoding rounds.
+            RefusedError: STORAGE_FULL or NOT_FINITE, only with a lossy encoding.
         """
         draft = self._root / "draft"
         if is_rounded(encoding):
@@ -82,7 +85,7 @@ class Patches:
         self._by_round = self._by_round | {round_number: _Patch(path, base, result, file)}
 
     def offer(self, instruction: pb.HubMessage) -> pb.HubMessage:
-        """Add to a train or evaluate instruction the patches from earlier models to its model, and return it."""
+        """Add to a train or evaluate instruction the deltas that lead from earlier models to its own, and return it."""
         kind = instruction.WhichOneof("body")
         if kind in ("train", "evaluate"):
             model = getattr(instruction, kind).model
@@ -96,13 +99,16 @@ class Patches:
         return next(((patch.path, patch.file.nbytes) for patch in found), None)
 
     def keep(self, latest: pb.ModelRef) -> None:
-        """Delete all patches but those that are offered with the latest model."""
+        """Delete all deltas except the recent ones with which a site can reach the model `latest`."""
         self._by_round = self._leading_to(latest)
         for path in set(self._root.glob("*")) - {patch.path for patch in self._by_round.values()}:
             path.unlink(missing_ok=True)
 
     def _leading_to(self, model: pb.ModelRef) -> dict[int, _Patch]:
-        """Return the latest patches that lead to `model`, by round, as many as together are smaller than the model."""
+        """Return the chain of most recent deltas that ends at `model`, by round.
+
+        The chain is cut off before its total size reaches that of the model.
+        """
         chain = {}
         digest = model.digest
         room = model.nbytes

@@ -44,7 +44,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A site's state from the journal, which does not contain connections."""
+    """What the job's recorded events say about one site. Whether the site is connected is not part of it."""
 
     cases: events.Cases | None = None
     failure: events.SiteFailed | None = None
@@ -67,7 +67,10 @@ class Site:
 
     @property
     def crash(self) -> str:
-        """Where the site's program failed, if that is why it is gone and the place is known."""
+        """The place in the code at which the site's training program crashed.
+
+        It is empty if the program did not crash, the place is unknown, or the site was revoked.
+        """
         return self.failure.crash if self.failure is not None and not self.is_dismissed else ""
 
 
@@ -82,7 +85,7 @@ class Masking:
     """The sites' answers, by step and then by site."""
 
     def received(self, step: int) -> dict[str, bytes]:
-        """Return what sites posted in a step."""
+        """Return the message that each site has sent in a step of the secure aggregation, by site."""
         return {site: post.data for site, post in self.posts.get(step, {}).items()}
 
     def add(self, post: events.MaskingPosted) -> Masking:
@@ -92,7 +95,7 @@ class Masking:
 
 @dataclass(frozen=True, slots=True)
 class JobState:
-    """The job's state; times are Unix seconds."""
+    """The state of a job at the aggregator, as its recorded events give it. Times are Unix seconds."""
 
     plan: Plan
     phase: Phase = Phase.WAITING
@@ -152,7 +155,7 @@ class JobState:
 
     @property
     def expected_sites(self) -> tuple[str, ...]:
-        """The training sites that are not dismissed, in the plan's order."""
+        """The training sites that the federation has not revoked, in the plan's order."""
         return tuple(name for name in self.plan.training_sites if not self.sites[name].is_dismissed)
 
     @property
@@ -315,7 +318,10 @@ def _dismiss(state: JobState, name: str) -> JobState:
 
 
 def _start_attempt(state: JobState, event: events.AttemptStarted) -> JobState:
-    """Resume from the last model; failed sites may try again. A closed round that can be aggregated stays closed."""
+    """Return the state in which a new attempt resumes from the last model, with the sites' failures cleared.
+
+    If a round has closed and its updates can be aggregated, it is aggregated instead of being trained again.
+    """
     sites = {name: replace(site, failure=None) for name, site in state.sites.items()}
     started_at = state.started_at if state.attempt else event.at
     has_wrong_shares = state.failure is not None and state.failure.reason is Reason.SECURE_AGGREGATION_FAILED
@@ -354,7 +360,10 @@ def _score_last(state: JobState) -> JobState:
 
 
 def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
-    """Score the model that the round's sites evaluated, which is the one they started from."""
+    """Record the validation scores of a closed round, and make it the last round if early stopping is due.
+
+    The scores are those of the previous global model, which the sites evaluated before they trained.
+    """
     reports = {site: state.arrivals[site].report for site in state.plan.sites if site in closed.counted}
     state = _score(state, state.latest, reports)
     patience = state.plan.rounds.patience

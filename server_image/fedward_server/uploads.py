@@ -30,10 +30,10 @@ class Disk:
 
 
 class Uploads:
-    """Updates under `root`: a folder per attempt and round, a file per site and digest.
+    """Stores the sites' updates under `root`, in a folder for each attempt and round, and a file for each site.
 
-    A file is complete when the journal says so; until then its length says from where to resume. Blocking, and safe to
-    call from several threads.
+    An update counts as complete only once the job's journal of events records it. Until then, the file's length is the
+    offset at which its upload resumes. The methods block, and may be called from several threads.
     """
 
     def __init__(self, root: Path, disk: Disk | None = None) -> None:
@@ -184,7 +184,7 @@ class Upload:
             self._close()
 
     def reopen(self) -> None:
-        """Allow another update to replace this finished one, which was not acknowledged."""
+        """Mark this upload as unfinished again, so that another can replace it if its arrival was not recorded."""
         self._is_finished = False
 
     def discard(self) -> None:

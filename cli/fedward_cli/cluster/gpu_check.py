@@ -72,7 +72,7 @@ def _pod(namespace: str, run: Kubectl) -> Object:
 
 
 def _wait(name: str, namespace: str, say: Callable[[str], None], run: Kubectl) -> Object:
-    """Return the status of the pod once it has ended."""
+    """Wait until the GPU check's pod has ended, and return its status. Reasons for a delay are passed to `say`."""
     deadline = time.monotonic() + _PATIENCE_S
     shown = None
     while time.monotonic() < deadline:

@@ -44,7 +44,7 @@ class TrainerState:
         return self.has_ended or (self.is_paused and not self.has_local_layers)
 
     def delete(self, namespace: str | None) -> None:
-        """Delete the claim and the trainers' Jobs, and wait until they are gone."""
+        """Delete the trainer's PersistentVolumeClaim and Kubernetes Jobs, and wait until they are gone."""
         selector = f"{naming.LABEL_SITE_JOB}={self.site_job}"
         # In the foreground, a Job goes only after its pods, whose logs name cases.
         waiting = ("--cascade=foreground", f"--timeout={_DELETED_WITHIN}")

@@ -29,7 +29,7 @@ def of_request(request: Request) -> Object:
 
 
 def of_diagnosis(diagnosis: Diagnosis, role: str | None, namespace: str | None) -> Object:
-    """Describe the result of `doctor`."""
+    """Return the document that `fedward doctor --output` prints."""
     findings = [_of_finding(each) for each in diagnosis.findings]
     blank = dict.fromkeys(("reason", "next", "see"))
     findings += [{"level": "skipped", "about": "rights", "message": each, **blank} for each in diagnosis.unreadable]
@@ -54,7 +54,7 @@ def _of_finding(finding: ObjectProblem) -> Object:
 
 
 def of_description(job: Object) -> Object:
-    """Describe a FederatedJob or a SiteJob, and read its events."""
+    """Return the `--output` document for a FederatedJob or a SiteJob, with its Kubernetes Events."""
     metadata, spec, status = job["metadata"], job["spec"], job.get("status", {})
     name = f"{metadata['namespace']}/{metadata['name']}"
     is_at_hub = job["kind"] == "FederatedJob"
@@ -91,7 +91,10 @@ def _of_event(event: Object) -> Object:
 
 
 def of_sites(namespace: str | None) -> Object:
-    """Return the `--output` document of `sites`, with the jobs and certificates that the user may read."""
+    """Return the document that `fedward sites --output` prints.
+
+    It includes the sites' jobs and certificate signing requests, as far as the user has the right to list them.
+    """
     unseen: list[str] = []
 
     def permitted(kind: str, *options: str) -> list[Object]:

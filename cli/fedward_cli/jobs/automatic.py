@@ -125,7 +125,11 @@ def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
 
 
 def _is_automatic(job: JobFile) -> bool:
-    """Return whether a job has `model.auto`, or is a program that takes its channels and labels from the data."""
+    """Return whether settings of a job have to be chosen from the sites' data.
+
+    That is so for a job with `model.auto`, and for a not yet configured training program that calls `cases()`, which
+    takes its channels and labels from the data.
+    """
     spec = job.job.spec
     if spec.model.script is None:
         return spec.model.auto is not None
@@ -209,7 +213,7 @@ def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str]
 
 
 def _slice_network_in(weights: Path | None) -> str | None:
-    """Return the name of the slice network that a Fedward weights file belongs to, or None for any other file."""
+    """Return the name of the 2D U-Net (MobileNet or ResNet) whose tensors a weights file has, or else None."""
     try:
         tensors = Layout.read(weights).offsets if weights else {}
     except RefusedError:  # of another format, which the trainer reads

@@ -58,10 +58,10 @@ class JobFile:
 
     Attributes:
         path: The job's source. Relative paths in the job start at the folder that contains it.
-        policies: Each site's SitePolicy, with the terms for the job's data set; empty in a file for a hub.
+        policies: Each site's SitePolicy, with the settings that apply to the job's data set; empty in a file for a hub.
         code: The files of the model's ConfigMap; None if the job names none, or the file does not contain it.
-        documents: The file as plain data, after overrides.
-        configuration: How `model.auto` was replaced, if it was.
+        documents: The file's YAML documents, after changes such as `--set` were applied.
+        configuration: The settings that were chosen in place of `model.auto`, if any were.
         site_data: The statistics and findings of the sites' data; None if the data were not read yet.
         earlier: What is known about the weights of `model.initial`.
         inherited: The fields that the job has taken from `model.initial`.
@@ -288,11 +288,12 @@ def _renamed(loaded: JobFile, name: str) -> JobFile:
 
 
 def _inheriting(loaded: JobFile) -> JobFile:
-    """Add the ancestors and settings that a job inherits from `model.initial`.
+    """Return the job with the settings that it inherits from `model.initial`, and the jobs that trained that model.
 
-    They are read from the run, bundle or receipt beside the weights file.
+    Both are read from the files beside the weights: a run, a bundle, or a site's record of a delivered model.
 
-    An automatic job gets only the targets, by which its data are read. The rest depends on these data.
+    A job with `model.auto` inherits only the classification targets here, because they are needed to read its data. Its
+    other settings are chosen later, from those data.
     """
     _check_external_sites(loaded)
     if (weights := loaded.weights) is None:
@@ -315,7 +316,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
 
 
 def _check_external_sites(loaded: JobFile) -> None:
-    """Refuse an external site that has the name or the data folder of one that trained `model.initial`."""
+    """Raise InputError if an external site has the name or data folder of a site that trained `model.initial`."""
     external = loaded.job.spec.evaluation.external_sites
     if loaded.weights is None or not external:
         return

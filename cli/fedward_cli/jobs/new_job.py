@@ -138,9 +138,10 @@ def _as_name(text: str) -> str:
 def site_documents(
     folders: Mapping[str, Path], dataset: str, *, shares_noise: bool = False, subgroups: Sequence[str] = ()
 ) -> Iterator[dict[str, Any]]:
-    """Yield a FederatedSite and a SitePolicy for each folder.
+    """Yield a FederatedSite and a SitePolicy for each site in `folders`, which maps names to data folders.
 
-    The policy allows the job's shared noise and subgroups.
+    With `shares_noise`, the policies allow jobs in which the sites add differential-privacy noise jointly. They also
+    allow scores by subgroup for the table columns in `subgroups`.
     """
     allowed: dict[str, Any] = {"sharedNoise": {}} if shares_noise else {}
     if subgroups:

@@ -66,7 +66,10 @@ class Ports(ExitStack):
 
 @dataclass(frozen=True, slots=True)
 class Addresses:
-    """Where processes listen, as host:port; `metrics` by process: `aggregator`, `gateway-north`."""
+    """The addresses, as host:port, on which the processes of a local run listen.
+
+    `metrics` has the addresses of the Prometheus endpoints, by process names such as `aggregator` or `gateway-north`.
+    """
 
     aggregator: str
     gateways: Mapping[str, str]
@@ -196,7 +199,7 @@ def shared_socket(modules: Sequence[str]) -> Path | None:
 
 
 def running_shared_server(modules: Sequence[str]) -> Path | None:
-    """Return the socket of the shared server of these modules, or None if none runs."""
+    """Return the socket of the shared fork server that has imported `modules`, or None if there is no such socket."""
     shared = shared_socket(modules)
     return shared if shared and shared.exists() else None
 
@@ -218,7 +221,7 @@ def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) 
 
 
 def preloaded(plan: Plan) -> list[str]:
-    """Return the slow modules that a plan's training program imports."""
+    """Return the modules, such as torch, that a plan's training program needs and that are slow to import."""
     if plan.model.is_built_in:
         return preloaded_for_task(plan.model.program_module)
     if plan.model.script is None:

@@ -169,7 +169,11 @@ def result_of(
 
 
 def _with_delivered_accuracy(metrics: dict[str, float], scores: Iterable[Score]) -> dict[str, float]:
-    """Replace the accuracy that the sites reported before the thresholds were chosen; remove it if it is unknown."""
+    """Return `metrics` with the sites' mean validation accuracy from `scores` in place of the reported accuracy.
+
+    The sites reported theirs before the delivered model's decision thresholds were chosen. If `scores` has no
+    validation accuracy of a site, the accuracy is removed.
+    """
     values = [each.value for each in scores if each.site and (each.split, each.metric) == ("validation", ACCURACY)]
     others = {name: value for name, value in metrics.items() if name != ACCURACY}
     return others | {ACCURACY: fmean(values)} if values else others

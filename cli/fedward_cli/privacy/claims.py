@@ -137,7 +137,10 @@ def risks(account: Account) -> Iterator[str]:
 
 
 def large_epsilons(account: Account) -> Iterator[str]:
-    """Yield a warning if a meaningful ε becomes too large for a changed diagnosis, repeated rounds or collusion."""
+    """Yield a warning if an ε that is small enough to be a guarantee becomes too large under harsher assumptions.
+
+    These are that a patient's diagnosis is changed, that the hub repeats rounds, or that all other sites collude.
+    """
     losses = [account.whole_site, account.training, account.held_out if account.sends_scores else None]
     meaningful = [loss for loss in losses if loss and loss.is_meaningful]
     further = [("for a changed diagnosis", loss.of_change) for loss in meaningful]

@@ -1,4 +1,4 @@
-"""What all records of a run share: the names of their files, their bounds, reading and writing."""
+"""The file names and value limits of a run's JSON records, and the functions that read and write them."""
 
 from __future__ import annotations
 

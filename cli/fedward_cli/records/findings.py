@@ -19,7 +19,7 @@ WRONG_LABELS_LEARNT = "WrongLabelsLearnt"
 
 
 class Finding(Record):
-    """A fact about one run. It names no case, because reports are passed on."""
+    """A warning or note about one run. It names no case, because the run's report is shared with others."""
 
     code: str
     severity: Severity = "warning"

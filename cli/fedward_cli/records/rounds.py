@@ -56,7 +56,10 @@ class UpdateMeasure(Record):
 
 
 class Seconds(Record):
-    """How a site spent a round; `wait` is from the receipt of its update to the end of the round."""
+    """The seconds that a site spent on each step of a round.
+
+    `wait` is the time from the arrival of the site's update at the hub to the end of the round.
+    """
 
     fetch: Duration = 0.0
     evaluate: Duration = 0.0

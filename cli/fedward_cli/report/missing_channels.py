@@ -10,7 +10,10 @@ from fedward_protocol.scores.region_metrics import without_channel
 
 
 def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequence[RoundRecord]) -> Iterator[str]:
-    """Yield the report's sentences on the Dice without each channel; none without `training.channelDropout`."""
+    """Yield the report's sentences on the Dice that the model reaches when one input channel is missing.
+
+    Nothing is yielded unless the model has several channels and was trained with `training.channelDropout`.
+    """
     if not (result.network and result.network.may_lack_channels and len(result.network.modalities) > 1):
         return
     channels = result.network.modalities

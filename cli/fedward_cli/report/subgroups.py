@@ -19,10 +19,10 @@ _Row = dict[str, SubgroupScore]
 
 @dataclass(frozen=True, slots=True)
 class SubgroupSection:
-    """The subgroups of one split.
+    """The section of the report that shows the scores by subgroup for one split.
 
     Attributes:
-        metric: The title of the metric that `forest` draws.
+        metric: The title of the metric that the forest plot shows.
         weakest: Sentences that name the worst subgroup, and state whether the difference may be chance. For a
             classifier, they also name subgroups with a clearly lower sensitivity or specificity.
     """

@@ -13,7 +13,7 @@ UNKNOWN = "–"
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A header and rows of equal length. Without rows it is false."""
+    """A table of text with a header and rows of equal length. `bool(table)` is False if it has no rows."""
 
     header: Sequence[str]
     rows: Sequence[Sequence[str]]

@@ -34,18 +34,19 @@ from fedward_protocol.privacy.utility import can_be_estimated
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """The input of a review: a job, with what is known about it at one site.
+    """A job and what is known about it at one site, from which `fedward review` builds its summary.
 
     Attributes:
-        policy: The site's policy, with the terms for the job's data set; None if it is not known.
-        state: What has been decided so far.
+        policy: The site's policy, with the settings that apply to the job's data set; None if it is not known.
+        state: A text on what has been decided about the job so far.
         objection: Why the policy rejects the job.
         inspected: The last inspection of the data set.
         spent: The ε that the data set has spent so far; None if that is not known.
         approved_before: The other jobs on this data set that the hospital has approved.
         traffic: The traffic estimates of `fedward plan`; empty if the model's size is not known.
         parameters: The number of parameters that the job trains; None if the model's size is not known.
-        open_network: Which network policies open the site's pods, whether or not the hospital has accepted them yet.
+        open_network: A text on the NetworkPolicies that weaken the isolation of the site's pods, whether or not the
+            hospital has accepted them yet.
         is_network_unknown: The job is at a hospital whose report on its network policies is missing.
     """
 
@@ -125,7 +126,11 @@ def of_file(file: Path) -> list[Subject]:
 
 
 def _counted(job: JobFile, plan: Plan) -> dict[str, InspectedDataset]:
-    """Return the sites' numbers of patients if they are known, or if a private job's folders are on this machine."""
+    """Return each site's numbers of usable cases and patients, or an empty dict if they are not known.
+
+    If the data on this machine were not read yet, they are read now, but only for a job that trains a built-in task
+    with differential privacy.
+    """
     found = job.site_data
     if found is None and job.policies and can_be_estimated(plan):
         with suppress(InputError):
@@ -201,7 +206,7 @@ def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> 
 
 
 def _approved_before(found: Object, run: Kubectl) -> Iterator[SiteJobSpec]:
-    """Yield the other approved jobs on the same data set, as long as the hub has not deleted them."""
+    """Yield the specs of the other approved SiteJobs in the namespace that use the same data set as `found`."""
     # Not `listed`, which would alter the plans.
     others = json.loads(run(["get", SITE_JOBS, "-o", "json", *within(found["metadata"]["namespace"])]))["items"]
     for other in others:

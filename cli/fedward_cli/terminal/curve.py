@@ -11,7 +11,7 @@ ROUNDS_IN_A_ROW = 12
 
 
 def curve_lines(title: str, metric: str, scores: Mapping[int, float]) -> Iterator[str]:
-    """Yield pairs of lines, with the rounds above their scores."""
+    """Yield a learning curve as text: a line of round numbers, a line with their scores, and so on."""
     rounds = sorted(scores)
     for start in range(0, len(rounds), ROUNDS_IN_A_ROW):
         row = rounds[start : start + ROUNDS_IN_A_ROW]

@@ -124,7 +124,7 @@ def _follow(
 
 
 def _settings(folder: Folder, uri: str | None, experiment: str | None) -> MlflowTracking:
-    """Return the job's settings, overridden by those of the command line."""
+    """Return the MLflow settings of the run's job, with `uri` and `experiment` replacing them where given."""
     path = folder.run / SETTINGS
     job = parse(Tracking, path.read_bytes(), str(path)).mlflow if path.exists() else None
     if uri is None and job is None:

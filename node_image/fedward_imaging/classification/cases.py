@@ -78,7 +78,7 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[P
 
 
 def classes_in(examples: Sequence[Example[Any]]) -> Classes:
-    """Return the classes of some cases as an array."""
+    """Return the examples' class indices as an array (cases, targets), with `UNKNOWN` for a missing class."""
     return np.array([[UNKNOWN if each is None else each for each in example.classes] for example in examples], np.int64)
 
 

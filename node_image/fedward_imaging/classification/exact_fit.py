@@ -105,7 +105,7 @@ class ExactFit:
             tensors[name][...] = sum(each.sum(axis=0, dtype=np.float64) for each in powers) / len(self._features)
 
     def _blocks(self) -> Iterator[slice]:
-        """Divide the cases, so that intermediate results do not grow with their number."""
+        """Yield slices that divide the cases into blocks, so that memory use does not grow with their number."""
         return (slice(start, start + 256) for start in range(0, len(self._features), 256))
 
 
@@ -142,9 +142,10 @@ def _advance(tensors: Tensors, penalty: float, slot: int, *, is_first: bool) -> 
 
 
 def _largest_curvature(point: Floats) -> float:
-    """Return an upper bound of the loss's curvature: half of the mean squared length of the inputs.
+    """Return an upper bound of the curvature of the logistic loss, which is half the inputs' mean squared length.
 
-    The inputs are standardised, so that squared length is the number of columns of `point`.
+    The inputs are standardised, so their mean squared length equals their number. `point` is an array shaped like the
+    head's coefficients, with one column for each input.
     """
     return float(point.shape[1] / 2)
 
@@ -160,7 +161,10 @@ def _is_possible(step: Floats, change: Floats) -> bool:
 
 
 def _newton_direction(gradient: Floats, pairs: Sequence[tuple[Floats, Floats]], penalty: float) -> Floats:
-    """Apply the two-loop recursion to pairs of a step and its change of the gradient, the newest first."""
+    """Return the L-BFGS search direction for `gradient`, computed with the two-loop recursion.
+
+    `pairs` has the earlier steps, each with the change of the gradient that it caused, the newest first.
+    """
     direction = -gradient
     if not pairs:
         return direction / (_largest_curvature(gradient) + penalty)

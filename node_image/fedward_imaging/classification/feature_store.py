@@ -17,9 +17,10 @@ _log = logging.getLogger(__name__)
 
 
 class FeatureStore:
-    """Features by the digest of their pictures, without any name. Use it from one thread at a time.
+    """An on-disk cache of the features that a network has computed from each case's images.
 
-    If the file is damaged or the disk full, features are computed all the same.
+    The key is a hash of the images, so no case or patient name is stored. If the file is damaged or the disk is full,
+    the features are computed without being cached. Use the store from one thread at a time.
 
     Args:
         path: the file.

@@ -41,7 +41,7 @@ class _Prediction:
 def check_classes(
     logits_of: Callable[[Example[Any]], Floats], plan: Plan, cases: Iterable[Listed[Example[Any]]], min_cases: int = 0
 ) -> tuple[list[Doubt], Evidence]:
-    """Return how doubtful each case's label is, and how well the site's labels agree with the model.
+    """Return how doubtful each case's class is, and how well the site's classes agree with the model.
 
     The agreement leaves out classes of fewer than `min_cases` patients, for which the gateway would withhold it.
 
@@ -105,9 +105,9 @@ def _evidence(
 def _agreements(
     patients: Sequence[Sequence[_Prediction]], targets: Sequence[range]
 ) -> Iterator[tuple[tuple[int, int], Estimate]]:
-    """Yield each pair of classes of a target with its agreement, 2 × AUC - 1, between the labels and the model.
+    """Yield each pair of classes of a target, with how well the model tells their patients apart (2 × AUC - 1).
 
-    Each estimate carries the smaller class's number of patients, which decides whether it may leave the site.
+    Each estimate includes the number of patients in the smaller class, which decides whether it may leave the site.
     """
     members: dict[int, list[Floats]] = {}
     for cases in patients:

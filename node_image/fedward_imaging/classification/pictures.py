@@ -1,4 +1,7 @@
-"""Turn a scan into the pictures that the backbone takes. Training, evaluation and prediction all use it."""
+"""Turn a scan into the scaled and resized 2D images that a classifier's backbone takes as input.
+
+Training, evaluation and prediction all use this module.
+"""
 
 from __future__ import annotations
 

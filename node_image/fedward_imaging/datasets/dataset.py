@@ -97,7 +97,10 @@ def load_folder(
     *,
     is_external: bool = False,
 ) -> Split[T]:
-    """Check and divide the cases that have been found, as `load` does."""
+    """Check the cases in `folder`, and split them into training, validation and test.
+
+    This is `load` for a data set whose cases have already been found.
+    """
 
     def check_wanted(wanted: Folder) -> list[Checked[T]]:
         return check(wanted, wanted_channels(data), prepare(wanted), threads)
@@ -108,6 +111,9 @@ def load_folder(
 def load_checked(
     folder: Folder, data: Data, seed: int, check_wanted: Callable[[Folder], list[Checked[T]]], *, is_external: bool
 ) -> Split[T]:
-    """Divide the cases as `load_folder` does; `check_wanted` checks those that the job may use."""
+    """Split the cases in `folder` into training, validation and test, reading them with the caller's function.
+
+    `check_wanted` is called to read and check the cases that the job may use.
+    """
     selection = Selection(data, seed, channels=wanted_channels(data), is_external=is_external)
     return cases_of_job(Dataset(folder, selection).check(check_wanted))

@@ -13,7 +13,10 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 def plain_channel(name: str) -> str:
-    """Return a channel's key in `Case.images`: its `channel_name`, in NFKC form and without a final full stop."""
+    """Return the normalised name of a channel, which is its key in `Case.images`.
+
+    Synonyms such as T1ce and t1gd get one name. Letter case, Unicode variants and a final full stop are ignored.
+    """
     return channel_name(unicodedata.normalize("NFKC", name).strip().rstrip(".") or name)
 
 
@@ -62,13 +65,13 @@ def stem_of(name: str) -> str:
 
 
 class CaseNames:
-    """Finds the case that a list means, which may give its name with an ending or nnU-Net's _0000."""
+    """Finds the case that a name in a list refers to, even if that name has a file ending or nnU-Net's _0000."""
 
     def __init__(self, names: Iterable[str]) -> None:
         self.names = frozenset(map(normal_name, names))
 
     def resolve(self, listed: str) -> str:
-        """Return the case's normal name, or the listed one if there is no such case."""
+        """Return the normalised name of the case that `listed` refers to, or `listed` itself if there is none."""
         stem = stem_of(listed.strip())
         spellings = (normal_name(listed), stem, stem.removesuffix("_0000"), f"{stem}_0000")
         return next((name for name in spellings if name in self.names), listed)

@@ -54,11 +54,11 @@ class Exclusion(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DeclaredCase:
-    """A case with all that the hospital has declared about it.
+    """A case with its patient, its split and any reason to exclude it, as far as known without reading the scan.
 
     Attributes:
-        split: "training", "validation" or "test"; "" if the data set's split leaves the case out or holds out another
-            case of its patient; None if the job draws it.
+        split: "training", "validation" or "test"; "" if the data set's own split omits the case, or reserves another
+            case of its patient for validation or test; None if the job chooses the split at random.
     """
 
     case: Case
@@ -109,10 +109,10 @@ def _find(root: Path, selection: Selection) -> Folder:
 
 
 def find_labels(root: Path, layout: str) -> Folder:
-    """Return what the values in a data set's masks mean, as a folder without cases.
+    """Return a data set's `Folder` without its cases, for callers that need only the names and values of its labels.
 
     Raises:
-        RefusedError: no cases with masks are found, or the data set's description cannot be followed.
+        RefusedError: no cases with masks are found, or dataset.json is invalid.
     """
     return replace(find_cases(root, layout), cases=(), test_cases=())
 
@@ -126,14 +126,14 @@ def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], thread
 
 
 class Dataset:
-    """A data set whose declarations have been applied, and whose cases have not been checked yet.
+    """A data set whose patients, opt-outs and exclusions are known, but whose scans have not been read yet.
 
     Attributes:
         folder: All that was found, also the excluded cases. Take cases from `declared` or `check` instead.
         channels: The channels that are read.
-        enrolment: Applies the cohort of the job in which this process runs, if there is one.
+        enrolment: Restricts the cases to the cohort of the job in which this process runs, if there is one.
         opt_outs: The patients whom each line of the opt-outs means.
-        set_aside: The names of the cases that a person has set aside.
+        set_aside: The names of the cases that the hospital has excluded by hand.
     """
 
     def __init__(self, found: Folder, selection: Selection) -> None:
@@ -153,7 +153,9 @@ class Dataset:
         self.set_aside = set_aside(self.folder)
 
     def declared(self) -> list[DeclaredCase]:
-        """Return every case with its declarations, and then the test scans. A job's cohort does not change these.
+        """Return every case with its patient, its declared split and any reason to exclude it.
+
+        The separate test scans that dataset.json lists come last. A job's cohort has no effect on the result.
 
         Raises:
             RefusedError: MALFORMED if the data set's split cannot be followed.
@@ -214,7 +216,7 @@ class Dataset:
         return CheckedDataset(self, [PlacedCase(each, patient, split) for each, patient, split in placed])
 
     def _test_scans(self) -> list[tuple[Case, str]]:
-        """Return the listed test scans that are not among `folder.cases`, each with its patient."""
+        """Return the test scans that dataset.json lists and that are not in `folder.cases`, each with its patient."""
         known = {(case.name, case.image_files) for case in self.folder.cases}
         scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
         return list(zip(scans, group_cases(scans, self.selection.data.patient_pattern), strict=True))
@@ -264,7 +266,7 @@ class CheckedDataset(Generic[T]):
 
     @property
     def read(self) -> list[Checked[T]]:
-        """The results of the cases that were not excluded."""
+        """The outcome of reading and checking each case that was not excluded."""
         return [each.checked for each in self.cases if each.checked.problem is not _NOT_READ]
 
     @property

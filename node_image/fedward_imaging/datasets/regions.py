@@ -79,7 +79,7 @@ def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
 
 
 def check_labels(folder: Folder, data: Data) -> None:
-    """Raise LABEL_CONVENTION if a folder lacks the job's labels."""
+    """Raise RefusedError (LABEL_CONVENTION) if a data set lacks the labels that the job's regions need."""
     region_codes(folder.labels, data, may_list=not folder.named_by)
     if all(undrawn_regions(folder, data)):
         raise RefusedError(Reason.LABEL_CONVENTION, ALL_REGIONS_UNDRAWN)

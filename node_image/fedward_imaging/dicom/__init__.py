@@ -1,1 +1,1 @@
-"""DICOM without torch: files to headers, series, stacks and volumes; labels from SEG and RTSTRUCT; SEG out."""
+"""Read DICOM series as volumes, read masks from SEG and RTSTRUCT, and write SEG. This package needs no torch."""

@@ -48,7 +48,10 @@ _PRIVATE = {
 
 
 class Attributes:
-    """A data set or an item of a sequence. An absent or malformed value is empty."""
+    """The attributes of a DICOM file, or of one item of a DICOM sequence.
+
+    An absent or malformed attribute gives an empty value instead of an error.
+    """
 
     def __init__(self, dataset: Dataset) -> None:
         self.dataset = dataset
@@ -84,7 +87,7 @@ class Attributes:
         return values if all(map(math.isfinite, values)) else ()
 
     def number(self, *keywords: str) -> float | None:
-        """Return the first value of the first attribute that has one."""
+        """Return the first number of the first attribute among `keywords` that holds valid numbers, or None."""
         for keyword in keywords:
             if values := self.numbers(keyword):
                 return values[0]

@@ -26,7 +26,7 @@ _GE_COMPONENTS = {1: "phase", 2: "real", 3: "imaginary"}
 
 
 class Moment(NamedTuple):
-    """Sorts the images of one position by time."""
+    """A sort key that orders the images at one slice position by the time of their acquisition."""
 
     temporal_position: int
     acquired: str
@@ -67,7 +67,7 @@ class Frame:
 
     @property
     def has_position(self) -> bool:
-        """Whether the frame has a place in the patient."""
+        """Whether the frame has a position and an orientation in patient coordinates."""
         return len(self.position) == 3 and len(self.orientation) == 6
 
     @property

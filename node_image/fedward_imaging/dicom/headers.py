@@ -128,7 +128,10 @@ class Header:
 
 
 class _Stop:
-    """Ends parsing before the bulk of a file, and records the element there."""
+    """A `stop_when` callback for pydicom that ends parsing at the pixel data or the label data of a file.
+
+    It records the tag and length of the element at which it stopped.
+    """
 
     tag = 0
     length = 0
@@ -298,7 +301,7 @@ def _created(file: Attributes) -> str:
 
 @lru_cache(maxsize=64)
 def _shared(info: SeriesInfo) -> SeriesInfo:
-    """Return one object for equal values, to save memory."""
+    """Return an equal `SeriesInfo` from the cache if there is one, so that a series' files share one object."""
     return info
 
 

@@ -37,7 +37,7 @@ def stored_unit(file: Attributes) -> str:
 
 
 def is_uncorrected(file: Attributes) -> bool:
-    """Return whether an image is not corrected for decay, so that each bed position has its own factor."""
+    """Return whether a PET image lacks decay correction, in which case each bed position needs its own SUV factor."""
     return file.text("DecayCorrection") == "NONE"
 
 

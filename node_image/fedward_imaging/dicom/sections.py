@@ -20,13 +20,19 @@ _ON_SLICE = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A 2D mask (columns, rows); `affine` leads from its pixels, and millimetres along its normal, to LPS."""
+    """A 2D mask (columns, rows) on one plane in the patient.
+
+    `affine` maps (column, row, millimetres from the plane) to DICOM's patient coordinates (LPS).
+    """
 
     pixels: NDArray[np.bool_]
     affine: Affine
 
     def corners(self, margin: float = 0, depths: Sequence[float] = (0,)) -> Floats:
-        """Return the centres of the corner pixels, moved outwards by `margin`, as homogeneous columns."""
+        """Return the patient coordinates of the corner pixels' centres, as homogeneous columns (4, N).
+
+        The corners are moved outwards by `margin` pixels, and repeated at each of `depths` millimetres from the plane.
+        """
         sides = [(-margin, size - 1 + margin) for size in self.pixels.shape]
         corners = np.array(list(product(*sides, depths, [1])))
         return np.asarray(self.affine @ corners.T)
@@ -48,7 +54,7 @@ class Drawing:
 
 
 def slice_affine(layout: Layout, index: int) -> Affine:
-    """Return the affine from a slice's pixels, and millimetres along its normal, to LPS."""
+    """Return the affine that maps (column, row, millimetres from the slice `index`) to patient coordinates (LPS)."""
     affine: Affine = LPS_TO_RAS @ layout.grid.affine
     affine[:, 3] = affine @ [*layout.corners[index], 1]
     affine[:, 2] /= np.linalg.norm(affine[:, 2])
@@ -68,18 +74,21 @@ def widest_gap(layout: Layout) -> float:
 
 
 def plane_gaps(depths: Floats) -> Floats:
-    """Return the distances between neighbouring planes. Positions within `SAME_PLANE_MM` are one plane."""
+    """Return the distances between neighbouring planes, given their positions along the common normal.
+
+    Positions that differ by no more than rounding (`SAME_PLANE_MM`) count as one plane.
+    """
     return np.diff([depths[group[0]] for group in group_depths(depths, SAME_PLANE_MM)])
 
 
 def lies_beyond(section: Section, layout: Layout) -> bool:
-    """Return whether a section lies wholly before the first slice or after the last."""
+    """Return whether a 2D mask lies wholly outside the scan, before its first slice or after its last."""
     depths = _in_voxels(section.corners(), layout)[2]
     return bool(depths.max() < -0.75 or depths.min() > layout.grid.shape[2] - 0.25)
 
 
 def paint(drawing: Drawing, layout: Layout) -> NDArray[np.bool_]:
-    """Return the mask on the slices (columns, rows, slices)."""
+    """Combine the 2D masks of a structure into a 3D mask (columns, rows, slices) on the slices of a scan."""
     mask = np.zeros((*layout.size, len(layout.corners)), bool, order="F")
     sections = [section for section in drawing.sections if not lies_beyond(section, layout)]
     found = [slice_at(section.corners(), layout) for section in sections]
@@ -103,7 +112,11 @@ def _in_voxels(points: Floats, layout: Layout) -> Floats:
 
 
 def _slabs(sections: Sequence[Section], spacing: float) -> list[tuple[float, float]]:
-    """Return how far each section reaches along its normal, so that neighbours leave no crack."""
+    """Return the range that each 2D mask fills along its normal, in millimetres from its plane.
+
+    Neighbouring masks meet halfway, so that no gap is left between them. Where there is no near neighbour, a mask
+    reaches half of `spacing`.
+    """
     normal = sections[0].affine[:, 2]
     if any(section.affine[:, 2] @ normal < 0.9999 for section in sections):
         raise DicomError("the planes of a structure are not parallel; export it on the slices of its scan")

@@ -29,10 +29,10 @@ _PLURALS = {"bValue": "b-values", "echo": "echoes", "timePoint": "time points"}
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """The slices of one volume in ascending position, or one picture.
+    """The DICOM slices that form one volume, sorted by position, or a single 2D image.
 
     Attributes:
-        notes: what was corrected.
+        notes: messages for the user on what was corrected or left out.
         colour: the channel of a colour picture to read (0, 1 or 2 for red, green or blue); None reads the brightness.
     """
 
@@ -158,9 +158,9 @@ def _choose_drawn(name: str, parts: Parts, drawn: Images) -> tuple[list[Slice], 
 
 
 def _is_time(name: str, slices: list[Slice]) -> bool:
-    """Return whether the dimension `name` is "acquisition" and only repeats the same slice positions.
+    """Return whether a series' volumes differ by "acquisition" (`name`) and repeat the same slice positions.
 
-    Such volumes are selected as time points instead.
+    Such volumes are treated as time points rather than as acquisitions.
     """
     if name != "acquisition":
         return False
@@ -189,7 +189,7 @@ def _listed(parts: Parts) -> str:
 
 
 def _candidates(series: Series) -> tuple[list[Slice], tuple[str, ...]]:
-    """Return the slices without scouts, screenshots and copies, and notes."""
+    """Return a series' slices without scouts, screenshots and duplicates, and messages on what was changed."""
     _check_files(series)
     everything = [Slice(header, frame) for header in series.headers for frame in header.frames]
     if series.headers[0].is_ultrasound:
@@ -253,7 +253,10 @@ def _fits(each: Slice, other: Slice) -> bool:
 
 
 def _without_strays(slices: list[Slice]) -> list[Slice]:
-    """Drop the few unmarked overview images that scanners put before a reformatted stack."""
+    """Drop up to three images whose size, orientation or type does not fit the other slices.
+
+    Scanners put such overview images before a reformatted stack without marking them.
+    """
     shapes = [(_size(each), *(round(value, 2) for value in each.frame.orientation)) for each in slices]
     [(usual, _)] = Counter(shapes).most_common(1)
     typical = slices[shapes.index(usual)]

@@ -1,4 +1,4 @@
-"""Masks by name, from a DICOM-SEG or an RTSTRUCT."""
+"""Read the masks of the named structures in a DICOM-SEG or an RTSTRUCT."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Structures:
         self.notes: set[str] = set()
 
     def drawn_on(self, name: str) -> frozenset[Images]:
-        """Return the source images of each contour or frame of a structure."""
+        """Return for each contour or SEG frame of the structure `name` the set of scan images that it references."""
         with parsing():
             return frozenset(self._file.drawn_on(name))
 
@@ -105,9 +105,10 @@ class Structures:
 
 
 def is_redrawn(sources: Collection[Images], stack: Stack) -> bool:
-    """Return whether a structure was drawn on this volume and again on others of its series, as in a heartbeat.
+    """Return whether a structure was drawn on the selected volume and again on other volumes of the same series.
 
-    Outlines that share fewer than half of their slices may instead be the parts of one.
+    An example is a ventricle outlined in systole and diastole. The result is False if the outlines share fewer than
+    half of their slice positions, because they may then be parts of one outline.
 
     Args:
         sources: the source images of each contour or frame of the structure.

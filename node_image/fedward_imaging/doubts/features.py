@@ -23,10 +23,12 @@ _STAGES = 3
 
 
 class ScanFeatures:
-    """Computes the features of scans. It uses the CPU, so that those of all sites agree.
+    """Computes a scan's feature vector with a frozen, pretrained MobileNet encoder.
+
+    It runs on the CPU, so that all sites compute the same features for the same scan.
 
     Args:
-        weights: the result of `find_encoder`.
+        weights: the file with the encoder's pretrained weights.
     """
 
     def __init__(self, weights: Path) -> None:
@@ -37,7 +39,7 @@ class ScanFeatures:
 
     @torch.inference_mode()
     def __call__(self, slices: torch.Tensor) -> Floats:
-        """Return the features (`FEATURES`,) of a prepared scan (slices, channels, A, B). Their length is at most 1."""
+        """Return the feature vector of a preprocessed scan (slices, channels, A, B). Its L2 norm is at most 1."""
         chosen = slices[chosen_slices(slices.transpose(0, 1).numpy(), _MOST_SLICES)].float()
         small = functional.interpolate(chosen, (_SIDE, _SIDE), mode="bilinear", antialias=True)
         pictures = in_colour(small).flatten(0, 1)

@@ -1,4 +1,7 @@
-"""Merge what the rules declare into dataset.json. Only a change of the rules changes a field, so edits stay."""
+"""Write the channels, labels and targets of an import's rules into the data set's dataset.json.
+
+A field changes only where the rules have changed since the last import, so that edits by hand are kept.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ class Declarations:
                 self.values[name] = self._free_value(name)
 
     def merged(self, targets: Sequence[str]) -> dict[str, Any]:
-        """Return the new content of dataset.json.
+        """Return the content of dataset.json with the import's channels and labels, and any new `targets`.
 
         Raises:
             CannotImportError: an edit contradicts the files that the import writes.

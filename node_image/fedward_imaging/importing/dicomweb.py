@@ -116,7 +116,10 @@ class Pacs:
                 progress("downloading studies", len(studies))
 
     def _instances(self, study: str) -> list[tuple[str, str]]:
-        """Return the series and instance UIDs, with the searches that PS3.18 requires of every server."""
+        """Return the (series UID, instance UID) of each file of a study, or raise if the PACS lists only some.
+
+        Only the searches that the DICOMweb standard (PS3.18) requires of every server are used.
+        """
         expected = self._request(partial(_count_instances, study))
         series, is_whole = self._all_pages(partial(_list_series, study)) if expected is not None else (set(), True)
         if not series:

@@ -15,7 +15,10 @@ _FOLDERS = ("imagesTr", "imagesTs", "labelsTr", "labelsTs")
 
 
 class Edits:
-    """The files that each case had when the import began. All paths are relative to the data set."""
+    """Finds the scans and masks in an imported data set that a person has changed or added.
+
+    It lists each case's files once, when the import begins. All paths are relative to the data set.
+    """
 
     def __init__(self, folder: Path, state: State) -> None:
         self._folder = folder

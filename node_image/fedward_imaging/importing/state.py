@@ -51,15 +51,16 @@ CREATE TABLE IF NOT EXISTS settings (name PRIMARY KEY, value);
 
 @dataclass(frozen=True, slots=True)
 class ImportedCase:
-    """An imported case.
+    """The record that the DICOM import keeps of one case.
 
     Attributes:
-        origin: the values of `COLUMNS`.
-        inputs: the number of files of each series and drawing.
-        fingerprint: a hash of all that decides the voxels; only `READER` if the case is to be converted again.
-        rules: the digest of the rules.
+        origin: the patient's ID and name, the study's date and UID, the series UIDs and the source of the files.
+        inputs: the number of source files of each image series and each annotation.
+        fingerprint: the DICOM reader's version (`READER`) and a hash of all inputs that determine the voxels. The hash
+            is left out to have the case converted again.
+        rules: the digest of the import's rules, which select the series and the labels.
         channels, labels: the channels and labels in the case's files; no labels if it is unlabelled.
-        drawn: the labels that the case's drawings have.
+        drawn: the labels that the case's annotations contain.
         files: the case's paths, relative to the data set.
     """
 
@@ -144,12 +145,18 @@ class State:
         self._database.execute("REPLACE INTO settings VALUES (?, ?)", [name, json.dumps(value)])
 
     def write_mapping(self, without: str = "") -> None:
-        """Write which patient and series each case is, except for the patient with the pseudonym `without`."""
+        """Write mapping.csv, which lists the original patient, study and series of each case.
+
+        The patient with the pseudonym `without` is left out.
+        """
         records = (each for each in self.records() if any(each.origin) and each.patient != without)
         self.write_table(MAPPING, ["case", *COLUMNS], ([each.name, *each.origin] for each in records))
 
     def remove_from_mapping(self, patient: str) -> None:
-        """Erase a patient's rows. The file keeps its date, which marks the end of the last import."""
+        """Remove the rows of the patient with this pseudonym from mapping.csv.
+
+        The file keeps its modification time, because that marks the end of the last import.
+        """
         if (mapping := self.folder / MAPPING).exists():
             status = mapping.stat()
             self.write_mapping(without=patient)
@@ -166,7 +173,7 @@ def default_state() -> Path:
 
 
 def downloads_in(root: Path) -> dict[str, Path]:
-    """Return the folder of each study that a state has from a PACS, by its UID."""
+    """Return the folder of each study that was downloaded from a PACS into the state folder `root`, by study UID."""
     return {path.name: path for path in sorted(root.glob(f"{DOWNLOADS}/*")) if path.is_dir()}
 
 
@@ -180,7 +187,11 @@ def is_empty_folder(folder: Path) -> bool:
 
 
 def check_places(source: Path | None, out: Path | None, state: Path) -> None:
-    """Check that the source stays unchanged, and that nothing with identifiers lies in the data set."""
+    """Raise CannotImportError if the import's source, output and state folders lie within each other.
+
+    This keeps the source unchanged, and patient identifiers out of the data set. An existing `out` must also be empty
+    or the result of an earlier import.
+    """
     places = {"the source": source, "the data set": out, "the state (--state)": state}
     given = [(name, path) for name, path in places.items() if path is not None]
     for (inner_name, inner), (outer_name, outer) in permutations(given, 2):

@@ -35,7 +35,10 @@ def complement_each_other(kinds: Collection[Collection[str]]) -> bool:
 
 
 def are_one_volume(parts: Collection[Sequence[Header]]) -> bool:
-    """Return whether the parts of a series that lie in different studies belong together, and are no repetitions."""
+    """Return whether the files of one series that carry different study UIDs together form a single volume.
+
+    `parts` has the files of each study. Parts that repeat the same slices are separate scans instead.
+    """
     frames = [[frame for header in part for frame in header.frames if frame.is_cross_section] for part in parts]
     if not any(frames):
         return False
@@ -47,7 +50,10 @@ def are_one_volume(parts: Collection[Sequence[Header]]) -> bool:
 
 
 def group_studies(series: Iterable[Series]) -> list[list[Series]]:
-    """Sort series into examinations, as the catalogue does for an export that does not fit into memory."""
+    """Group series into examinations in memory: by study, and across studies that belong together, as PET and CT.
+
+    The import's catalogue applies the same rule to exports that are too large for memory.
+    """
     studies: dict[str, list[Series]] = defaultdict(list)
     sittings: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
     for each in series:

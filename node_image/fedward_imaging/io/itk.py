@@ -56,7 +56,7 @@ def read_itk(path: Path) -> ImageFile:
 
 
 def read_itk_grid(path: Path) -> Grid:
-    """Read only the header."""
+    """Return the shape and affine of an image file, reading only its header."""
     reader = _read_header(path)
     return Grid((*reader.GetSize(), 1)[:3], _affine(reader, path))
 

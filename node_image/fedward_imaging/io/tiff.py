@@ -49,7 +49,7 @@ def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
 
 
 def read_tiff_grid(path: Path) -> Grid:
-    """Read only the header."""
+    """Return the shape and affine of a TIFF file without reading its pixels."""
     with tifffile.TiffFile(path) as tiff:
         shape, axes = _dimensions(tiff)
         check_size(shape)

@@ -1,1 +1,4 @@
-"""A data set as a researcher's program gets it. The module `fedward` imports this package only when it is needed."""
+"""Provide a data set's cases to a researcher's own training program.
+
+The module `fedward` imports this package only when it is needed.
+"""

@@ -68,7 +68,7 @@ def _grid(shape: tuple[int, ...], affine: Affine, plan: Plan) -> tuple[tuple[int
 
 
 def _blocks(shape: Sequence[int], matrix: Affine, source_shape: Sequence[int]) -> Iterator[tuple[Box, Box]]:
-    """Yield small boxes of the new grid, each with the voxels that it is interpolated from."""
+    """Divide the resampled image into small boxes, and yield each with the box of source voxels that it needs."""
     shrinking = max(1.0, abs(float(np.linalg.det(matrix))))
     for block in halved_until(whole(shape), lambda box: shrinking * math.prod(shape_of(box)) <= BLOCK_VOXELS):
         yield block, source_box(block, matrix, source_shape)

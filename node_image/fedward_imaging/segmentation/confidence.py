@@ -22,7 +22,9 @@ LEAST_PROBABILITY = 0.1
 
 @dataclass(slots=True)
 class SoftDice:
-    """The sums behind the confidence of one region.
+    """The running sums from which the confidence in one predicted region is computed.
+
+    The confidence is the Dice between the predicted mask and the network's probabilities.
 
     Attributes:
         voxels: the size of the predicted region.
@@ -35,7 +37,7 @@ class SoftDice:
     total: float = 0.0
 
     def add(self, probabilities: torch.Tensor, is_inside: torch.Tensor) -> None:
-        """Add a block of the scan."""
+        """Add one block of the scan to the sums. `is_inside` marks its voxels that are predicted as the region."""
         own = probabilities[is_inside]
         outside = functional.threshold(probabilities, LEAST_PROBABILITY, 0.0).masked_fill_(is_inside, 0.0)
         self.voxels += len(own)
@@ -50,16 +52,19 @@ class SoftDice:
 
     @property
     def confidence(self) -> float:
-        """A value from 0 to 1, which is 0 exactly if the region is empty."""
+        """The Dice between the predicted mask and the probabilities, from 0 to 1. It is 0 only for an empty mask."""
         return min(1.0, 2 * self.inside / (self.voxels + self.total)) if self.voxels else 0.0
 
 
 class ConfidenceTally:
-    """Collects the confidence and the Dice of each validation case, to calibrate and test the flag for low confidence.
+    """Collects the model's confidence and its true Dice for each validation case.
+
+    Prediction flags a result whose confidence is low. These values are used to set the limit of that flag, and to
+    measure how well the flag finds poor results.
 
     Args:
         regions: the names of the job's regions.
-        limits: the confidence limits that the evaluated model carries.
+        limits: the limits of the flag that are stored in the evaluated model.
 
     Attributes:
         patient: the patient whose cases are added next.
@@ -91,10 +96,11 @@ class ConfidenceTally:
         return {name: float(value) for name, value in found.items()}
 
     def rows(self, min_cases: int) -> list[list[float]]:
-        """Return two rows of calibration statistics for each region, which the hub averages over the sites.
+        """Return two lists of statistics for each region, from which the limits for flagging a prediction are derived.
 
-        The first describes the confidence of good results, and the second whether the region is nearly always found. A
-        row that would describe too few patients is all zeros.
+        The first describes the confidence in cases with a good Dice, and the second whether the model nearly always
+        finds the region. The hub averages them over the sites. A list that would describe too few patients is all
+        zeros.
         """
         rows = np.zeros((len(self._good), 2, ROW_LENGTH))
         for pair, (region, good) in zip(rows, self._good.items(), strict=True):

@@ -32,7 +32,7 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
 
 
 def resizing(plan: Plan, *, has_label: bool) -> list[Step]:
-    """Return the last steps of `preprocessing`, which bring a picture to the size of all others."""
+    """Return the MONAI transforms that resize a 2D image to the plan's fixed size; none if the plan does not resize."""
     keys = ["image", "label"] if has_label else ["image"]
     steps: list[Step] = []
     if shape := plan.training.resized_shape:

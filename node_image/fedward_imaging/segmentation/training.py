@@ -50,10 +50,10 @@ class PrivateGradients(Protocol):
     """The parts of a training step that DP-SGD replaces: sampling batches and computing the gradient."""
 
     def batches(self) -> Iterator[list[tuple[int, int]]]:
-        """Yield patients without end, each with a seed for its crop."""
+        """Yield batches without end. Each entry is a patient's index and the random seed for that patient's crop."""
 
     def set_gradient(self, parameters: Sequence[torch.nn.Parameter], losses: Iterable[torch.Tensor]) -> None:
-        """Set `grad` from one loss for each patient."""
+        """Set the `grad` of `parameters` to the private gradient, given one loss for each patient of the batch."""
 
 
 def shuffled_batches(cases: int, size: int, seed: int, *, fill: bool = False) -> Iterator[list[tuple[int, int]]]:

@@ -1,4 +1,4 @@
-"""The axes that a plan mirrors, and its random crops as data sets for a training loop of one's own."""
+"""PyTorch data sets of random training crops for custom training loops, and the axes along which crops are flipped."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Crops(torch.utils.data.Dataset[Crop]):
 
 
 class Examples(torch.utils.data.Dataset[tuple[torch.Tensor, torch.Tensor]]):
-    """`Crops` as pairs of an image (channels, *patch) and its regions (regions, *patch), float32."""
+    """Random crops as float32 pairs of an image (channels, *patch) and a mask for each region (regions, *patch)."""
 
     def __init__(self, cases: Sequence[Item], patch: Sequence[int]) -> None:
         self._crops = Crops(cases, patch)

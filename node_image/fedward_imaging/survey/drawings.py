@@ -55,7 +55,11 @@ def blank_slices(image: NDArray[np.float32]) -> list[NDArray[np.bool_]]:
 
 
 def measure_drawing(scan: Scan, values: Sequence[int], box: Box, blanks: Sequence[NDArray[np.bool_]]) -> Drawing:
-    """Measure the label that has these values and lies in this box; `blanks` are the scan's `blank_slices`."""
+    """Measure how one label is drawn on a scan, such as its contrast and whether it skips slices.
+
+    `values` are the label's values in the label map, and `box` is its bounding box. `blanks` marks along each axis the
+    slices in which the scan has only one value.
+    """
     box = tuple(slice(max(side.start - _RIM, 0), side.stop + _RIM) for side in box)
     mask = np.isin(scan.labels[box], values)
     voxels = int(np.count_nonzero(mask))

@@ -100,7 +100,7 @@ def percentile(rows: Sequence[Sequence[float]], percent: float) -> tuple[float, 
 
 
 def _rounded(value: float, scale: float) -> float:
-    """Round to the decimal place that leaves `scale` three digits."""
+    """Round `value` to the decimal place of the third significant digit of `scale`."""
     if scale == 0:
         return 0.0
     return round(value, _DIGITS - 1 - math.floor(math.log10(abs(scale)))) or 0.0

@@ -35,7 +35,10 @@ _log = logging.getLogger(__name__)
 
 
 def is_cached(position: int, rate: float) -> bool:
-    """Return whether `training.cacheRate` chooses the case at a position from 0. The chosen are evenly spaced."""
+    """Return whether to cache the case at the index `position`, if the share `rate` of all cases is to be cached.
+
+    The cached cases are evenly spaced.
+    """
     return int((position + 1) * rate) > int(position * rate)
 
 
@@ -131,7 +134,7 @@ class Cache:
         return None
 
     def remedy(self) -> str:
-        """Return how to make room on disk for all cases so far."""
+        """Return advice for the user on how much disk space to provide, so that all cases seen so far fit the cache."""
         nbytes = self._not_on_disk + sum(disk.used for disk in self._disks)
         gib = math.ceil(_ROOM_PER_BYTE * nbytes / 2**30)
         if _is_pod():

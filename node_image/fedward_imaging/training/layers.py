@@ -1,4 +1,4 @@
-"""Which layers train, and which work with differential privacy."""
+"""Freeze the layers that a job does not train, and check that a network's layers allow differential privacy."""
 
 from __future__ import annotations
 

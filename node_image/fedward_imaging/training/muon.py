@@ -26,7 +26,9 @@ _FEWEST_CHANNELS = 8
 
 
 def hidden_kernels(network: nn.Module) -> set[torch.Tensor]:
-    """Return the kernels that mix feature maps. Those with a bias, such as heads and gates, are left out.
+    """Return the convolution weights that the Muon optimiser updates: those with enough input channels and no bias.
+
+    This leaves out output heads and gates, which have a bias.
 
     Raises:
         RefusedError: NETWORK_INVALID if there are none.
@@ -42,7 +44,9 @@ def hidden_kernels(network: nn.Module) -> set[torch.Tensor]:
 
 
 class Muon(torch.optim.Optimizer):
-    """Moves each kernel equally far in all directions of its gradient, also in those that few crops show.
+    """The Muon optimiser, which orthogonalises the step of each convolution kernel.
+
+    A kernel thus moves equally far in all directions of its gradient, including those that only few crops contribute.
 
     Args:
         groups: the parameter groups, as torch takes them.

@@ -15,7 +15,10 @@ class Noise(Protocol):
     """The mechanism that adds differential-privacy noise to a sum over patients."""
 
     def noisy_mean(self, total: Floats, bound: float, patients: int, largest_weight: float) -> Floats:
-        """Return the mean with noise, given a sum to which no patient adds more than the length `bound`."""
+        """Add noise to `total`, a sum of the patients' arrays, and return the resulting mean.
+
+        Each patient's array has an L2 norm of at most `bound`.
+        """
 
 
 def private_mean(parts: Iterable[Floats], bound: float, noise: Noise, model: Iterable[Floats]) -> Floats:

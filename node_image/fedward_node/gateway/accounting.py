@@ -37,5 +37,8 @@ class Cost:
 
 
 def gaussian_cost(rule: GaussianNoise, updates: int = 1) -> Cost:
-    """Return the cost of updates with this noise. Any two clipped updates lie at most 2 × `max_norm` apart."""
+    """Return the privacy loss of sending a number of `updates` with the Gaussian noise `rule`.
+
+    The sensitivity is twice the clipping norm, because two clipped updates can lie that far apart.
+    """
     return Cost(gaussian=updates * (2.0 / rule.multiplier) ** 2)

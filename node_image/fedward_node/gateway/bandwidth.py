@@ -28,7 +28,7 @@ class Limiter:
         self._free_at = -math.inf
 
     async def pace(self, token: JobToken, nbytes: int) -> None:
-        """Wait until a chunk of `nbytes` can be transferred without exceeding the token's bandwidth."""
+        """Wait until a chunk of `nbytes` can be transferred within the bandwidth limit in the job's token."""
         if token.bandwidth is None:
             return
         mbps = token.bandwidth.upload_mbps if self._is_upload else token.bandwidth.download_mbps
@@ -41,7 +41,7 @@ class Limiter:
             self._free_at = starts_at + nbytes / (mbps * _BYTES_PER_MEGABIT)
 
     async def paced(self, token: JobToken, chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
-        """Yield the chunks no faster than the token allows."""
+        """Yield the chunks no faster than the bandwidth limit in the job's token allows."""
         async with aclosing(chunks):
             async for chunk in chunks:
                 await self.pace(token, len(chunk))
@@ -49,7 +49,10 @@ class Limiter:
 
 
 def window_options(token: JobToken) -> Options:
-    """Return a channel's options for limited downloads; by itself gRPC would receive many megabytes ahead."""
+    """Return the gRPC channel options that shrink the receive window if the job's download bandwidth is limited.
+
+    Without them, gRPC would receive many megabytes ahead of the limit.
+    """
     if token.bandwidth is None or token.bandwidth.download_mbps is None:
         return ()
     window = int(token.bandwidth.download_mbps * _BYTES_PER_MEGABIT * _WINDOW_S)

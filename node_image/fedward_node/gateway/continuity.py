@@ -45,7 +45,7 @@ class Installation:
 
     @classmethod
     def read(cls, operator_key: Path) -> Installation:
-        """Read the operator's public key, and the files beside it."""
+        """Read the identifiers from the operator's public key file, and from the files in the same folder."""
         cohort_key = operator_key.with_name(COHORT_KEY_ID)
         return cls(
             operator_key=hashlib.sha256(operator_key.read_bytes()).hexdigest(),
@@ -90,9 +90,10 @@ def note_origin(ledger: Ledger, audit: Path, installation: Installation) -> None
 
 
 def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list[SentUpdate | SentScores]:
-    """Return what the audit log records as sent and the ledger lacks, in the order of the log.
+    """Return the updates and noisy scores that the audit log records as sent, but that the ledger lacks.
 
-    A release is charged before it is recorded, so the ledger is never behind unless it was replaced.
+    They are in the order of the log. The gateway writes the ledger before the audit log, so there are none unless the
+    ledger was lost or restored from a backup.
     """
     known: set[tuple[object, ...]] = {*ledger.updates(), *ledger.scores()}
     missing: list[SentUpdate | SentScores] = []
@@ -114,7 +115,7 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
 
 
 def count_rounds(sent: Sequence[SentUpdate | SentScores]) -> Counter[str]:
-    """Count the rounds by data set. The noisy scores of a job count as one."""
+    """Count for each data set the rounds in which `sent` has an update. A job's noisy scores count as one round."""
     rounds = {(each.dataset, each.job, each.round if isinstance(each, SentUpdate) else None) for each in sent}
     return Counter(dataset for dataset, _, _ in rounds)
 

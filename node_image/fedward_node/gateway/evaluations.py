@@ -33,7 +33,9 @@ _WITHHELD = Histogram()
 def release(
     received: Report, leaving: Report, token: JobToken, plan: Plan, patients: int = 0, min_count: int = 0
 ) -> None:
-    """Add the summaries that the policy allows to `leaving`, and remove the means that would undo their protection.
+    """Copy the score summaries that the policy allows, such as histograms, into the outgoing message `leaving`.
+
+    Also remove from it the means of too few patients, and those from which a withheld value could be computed.
 
     Args:
         received: the trainer's message.
@@ -103,9 +105,9 @@ def _means_of_few_patients(names: Collection[str], moments: Mapping[str, Moments
 def _counts_with_small_complement(
     means: Mapping[str, pb.MeanMetric], moments: Mapping[str, Moments], min_cases: int
 ) -> dict[str, int]:
-    """Map each metric that omits only a few patients to the total number of cases, which replaces its count.
+    """Return the metrics that cover all but a few patients, each with the total number of cases to send as its count.
 
-    A tumour's Dice over 9 of 10 patients may leave, but its count would reveal that one patient has no tumour.
+    A tumour's Dice over 9 of 10 patients may leave, but its true count would reveal that one patient has no tumour.
     """
     counts = [each.cases for each in moments.values()] or [mean.count for mean in means.values()]
     all_cases = max(counts, default=0)
@@ -137,7 +139,10 @@ def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.Me
 
 
 def _with_count(mean: pb.MeanMetric, moments: Moments | None, count: int) -> pb.MeanMetric:
-    """Return the mean with `count` as its count. It is averaged over patients if `moments` has any."""
+    """Return a metric with its count replaced by `count`, and its sum scaled to match.
+
+    The mean is that over patients if `moments` has any patients, and otherwise stays the same.
+    """
     value = moments.mean if moments is not None and moments.patients else mean.sum / mean.count
     return pb.MeanMetric(sum=value * count, count=count)
 
@@ -223,7 +228,10 @@ def _group_facts(group: Group) -> JsonValue:
 
 
 class Splits:
-    """Decides whether a validation or a test may leave. It stores the one model that each plan has tested."""
+    """Decides whether the scores of a validation or a test may leave the site.
+
+    It records the first model that each plan has tested, so that no other model gets test scores.
+    """
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "tested"
@@ -242,9 +250,10 @@ class Splits:
         return record.read_text() == evaluation.model_digest.hex() and self._has_first_thresholds(evaluation, token)
 
     def _has_first_thresholds(self, test: pb.Evaluation, token: JobToken) -> bool:
-        """Return whether a test uses the same thresholds as the plan's first test, and store those of new classes.
+        """Return whether a classifier's test uses the same decision thresholds as the plan's first test.
 
-        Counts at two thresholds would differ by the few patients between them.
+        The thresholds of classes that were not tested before are stored. Counts of correct decisions at two thresholds
+        would reveal the few patients whose scores lie between them.
         """
         histograms = Summaries.read(test.summaries).histograms
         thresholds = {name: each.threshold for name, each in histograms.items() if each != _WITHHELD}

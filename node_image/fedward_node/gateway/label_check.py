@@ -14,9 +14,10 @@ _DIGITS = 2
 
 
 def released_evidence(given: Evidence | None, allowance: Allowance, plan: Plan) -> Evidence | None:
-    """Return the part of a label check that may leave, or None.
+    """Return the results of a site's label check that may be sent to the hub, or None if none may.
 
-    It has the suspected cause and the rounded means that describe enough patients, but no numbers of patients.
+    The check compares the site's labels with the model's predictions. The suspected cause of a disagreement and the
+    rounded means are kept if they describe enough patients. Numbers of patients are removed.
     """
     if given is None or not allowance.has_label_check:
         return None
@@ -51,7 +52,7 @@ def released_evidence(given: Evidence | None, allowance: Allowance, plan: Plan) 
 
 
 def evidence_facts(evidence: Evidence) -> JsonValue:
-    """Return released evidence as the audit log has it. Each estimate is a mean and its standard error."""
+    """Return the label check's outgoing results as JSON for the audit log. An estimate is [mean, standard error]."""
 
     def pair(estimate: Estimate | None) -> JsonValue:
         return [estimate.mean, estimate.error] if estimate else None

@@ -1,4 +1,4 @@
-"""The site's kept models on disk. They share the volume of the ledger, so they must never fill it."""
+"""Store the delivered models that a site keeps. They share a volume with the ledger, and must never fill it."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class ModelStore:
             return None
 
     def create(self, receipt: Receipt, plan: bytes) -> None:
-        """Store a job's plan and first receipt."""
+        """Create a job's folder with its plan and its `receipt`, the record that lists the job's stored files."""
         self.check_reserve(len(plan))
         write_file(self._folder(receipt) / PLAN, plan)
         self.update(receipt)
@@ -47,11 +47,11 @@ class ModelStore:
         receipt.write(self._folder(receipt))
 
     def draft(self, receipt: Receipt, name: str) -> Path:
-        """Return where a file is written until it is complete and verified."""
+        """Return the temporary path to which the job's file `name` is written until it is complete and verified."""
         return self._folder(receipt) / f"{name}.part"
 
     def verify(self, receipt: Receipt, name: str, expected: KeptFile) -> None:
-        """Make a draft durable, and check it.
+        """Sync the temporary copy of the job's file `name` to disk, and check its size and SHA-256 against `expected`.
 
         Raises:
             RefusedError: WRONG_DIGEST.
@@ -64,7 +64,7 @@ class ModelStore:
             raise RefusedError(Reason.WRONG_DIGEST, f"{name} is not the announced file")
 
     def commit(self, receipt: Receipt, name: str, file: KeptFile) -> None:
-        """Add a verified draft to the job's files."""
+        """Move the verified temporary copy of the file `name` into place, and add it to the job's list of files."""
         self.draft(receipt, name).replace(self._folder(receipt) / name)
         self.update(receipt.with_file(name, file))
 
@@ -86,9 +86,9 @@ class ModelStore:
             path.unlink(missing_ok=True)
 
     def surplus(self, newest: Receipt, keep: int) -> list[Receipt]:
-        """Return the receipts of the older jobs to remove so that `keep` remain, including `newest`.
+        """Return the records of the older jobs to delete, so that `keep` jobs remain, including `newest`.
 
-        Jobs with and without weights are counted apart, so that a failed delivery never displaces a model.
+        Jobs with and without a weights file are counted separately, so that a failed delivery never displaces a model.
         """
         others = [each for each in list_models(self._root).models if each.plan_digest != newest.plan_digest]
         alike = [each for each in others if (MODEL in each.files) == (MODEL in newest.files)]
@@ -102,7 +102,9 @@ class ModelStore:
         shutil.rmtree(folder, ignore_errors=True)
 
     def check_room(self, nbytes: int, displaced: Collection[Receipt] = ()) -> None:
-        """Check that all models, without those that the new one displaces, will take half of the volume at most.
+        """Check that the stored models and `nbytes` more take at most half of the volume.
+
+        The jobs in `displaced` are about to be deleted, so their files do not count.
 
         Raises:
             RefusedError: STORAGE_FULL.
@@ -119,7 +121,9 @@ class ModelStore:
         self.check_reserve(nbytes)
 
     def check_reserve(self, nbytes: int) -> None:
-        """Check that a write leaves the reserve free. Call it for each chunk: other jobs write too.
+        """Check that writing `nbytes` leaves enough free space for the ledger and the audit log.
+
+        Call this for each chunk, because other jobs write to the volume too.
 
         Raises:
             RefusedError: STORAGE_FULL.
@@ -131,7 +135,7 @@ class ModelStore:
             raise RefusedError(Reason.STORAGE_FULL, f"{detail}; enlarge the gateway's state volume")
 
     def sweep(self, now: datetime) -> None:
-        """Delete the drafts of transfers that a crash has ended for good."""
+        """Delete the temporary files of transfers that have made no progress for an hour, as after a crash."""
         for path in self._root.glob("*/*.part"):
             if path.stat().st_mtime < (now - ABANDONED_AFTER).timestamp():
                 path.unlink()

@@ -98,7 +98,10 @@ def noisy_summary(
 
 
 def _noisy_test(cases: pb.SingleCases, plan: Plan, allowance: Allowance, deviation: float, random: Random) -> Summaries:
-    """Return a test's noisy sums, with the budget divided between all patients and the subgroups that may leave."""
+    """Return the noisy sums of the test scores, for all patients and for the subgroups that the policy allows.
+
+    If there are such subgroups, the privacy budget is divided between them and the sums of all patients.
+    """
     if not allowance.subgroups:
         return Summaries(noisy=noisy_summary(cases, plan, deviation, random, is_test=True))
     of_everyone = noisy_summary(cases, plan, deviation / math.sqrt(1 - SHARE_OF_SUBGROUPS), random, is_test=True)
@@ -109,9 +112,10 @@ def _noisy_test(cases: pb.SingleCases, plan: Plan, allowance: Allowance, deviati
 def _noisy_subgroups(
     cases: Cases, plan: Plan, allowance: Allowance, deviation: float, random: Random
 ) -> Iterator[SubgroupSums]:
-    """Yield noisy sums for every subgroup, even an empty one: withholding a group would reveal that it is small.
+    """Yield noisy sums for every subgroup, even an empty one, because withholding one would reveal that it is small.
 
-    A patient is in one group of a column at most, so only the columns and the classes share the budget.
+    Subgroups are defined by table columns, such as sex. A patient is in at most one subgroup of each column, so the
+    privacy budget is divided only among the columns and the classes.
     """
     task = plan.model.built_in_task
     assert task is not None
@@ -154,12 +158,14 @@ class NoisyReleases:
     async def add(
         self, leaving: Report, cases: pb.SingleCases, token: JobToken, plan: Plan, model: pb.ModelRef, patients: int
     ) -> None:
-        """Charge the ledger, and put the noisy scores into a message that has none, if the budget allows.
+        """Add noisy scores to the outgoing message, and record their ε in the ledger.
+
+        No scores are added if the privacy budget is spent, or if there are too few patients.
 
         Args:
-            leaving: the message as `egress` has rebuilt it.
+            leaving: the message for the hub, which has no scores yet.
             cases: the scores of single cases, from `take_cases`.
-            token: has the hospital's limits and budget.
+            token: the job token, with the hospital's limits and privacy budget.
             plan: the job.
             model: the evaluated model.
             patients: the number of evaluated patients according to the job's cohort; 0 if unknown.
@@ -206,7 +212,7 @@ class NoisyReleases:
             leaving.metrics[name].CopyFrom(pb.MeanMetric(sum=value * count, count=count))
 
     async def spent_by_patients(self, token: JobToken) -> float:
-        """Return the ε of a patient of the token's data set in all jobs."""
+        """Return the ε that all jobs together have cost one patient of the data set that the job token names."""
         return await asyncio.to_thread(self._ledger.reported, token.dataset, token.same_patients)
 
 
@@ -222,7 +228,10 @@ def _within(summary: NoisySummary, allowance: Allowance, plan: Plan, *, is_test:
 
 
 def _subgroups_within(recorded: Summaries, leaving: NoisySummary, allowance: Allowance) -> Iterator[SubgroupSums]:
-    """Yield the subgroups that the policy still lists, each cut to the sums that `leaving` has for all patients."""
+    """Yield the `recorded` noisy sums of the subgroups that the policy currently allows.
+
+    A subgroup gets only those metrics and sums that the outgoing summary, `leaving`, has for all patients.
+    """
     totals = {**leaving.means, **leaving.classes}
     for each in recorded.subgroups:
         if each.noisy and each.column in allowance.subgroups and each.name in totals:

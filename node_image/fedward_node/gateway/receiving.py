@@ -23,10 +23,10 @@ _CHECKPOINTS = 1024
 
 
 class IncomingUpdate:
-    """One update of a trainer, with the state of its digest after each of the latest chunks.
+    """An update that the gateway is receiving from a trainer, and whose SHA-256 it computes on the way.
 
-    Without these a resumed upload would begin with reading the earlier part again. That takes longer each time, until
-    a link that breaks often carries nothing new.
+    The hash's state is kept after each of the latest chunks. Otherwise a resumed upload would have to read all earlier
+    chunks again, and over a link that breaks often it might never finish.
     """
 
     def __init__(self, header: pb.UpdateHeader) -> None:
@@ -35,7 +35,7 @@ class IncomingUpdate:
         self._checkpoints: deque[tuple[int, hashlib._Hash]] = deque(maxlen=_CHECKPOINTS)
 
     def matches(self, header: pb.UpdateHeader) -> bool:
-        """Return whether the header announces this update."""
+        """Return whether `header` has the same digest and length as this update."""
         return (header.digest, header.nbytes) == (self._digest, self._nbytes)
 
     async def relay(self, context: SubmitContext, compression: Compression, start: int) -> AsyncGenerator[bytes]:
@@ -47,8 +47,8 @@ class IncomingUpdate:
     async def receive(self, context: SubmitContext, start: int = 0) -> AsyncGenerator[tuple[int, bytes]]:
         """Receive the update from the trainer, and yield each chunk as (offset, data).
 
-        The upload resumes at the latest offset, not after `start`, for which the digest's state is stored. The final
-        chunk is yielded only if the digest of the whole update matches.
+        The trainer is asked to resume at or before the offset `start`, at the latest point for which the hash's state
+        was kept. The final chunk is yielded only if the digest of the whole update matches.
         """
         while self._checkpoints and self._checkpoints[-1][0] > start:
             self._checkpoints.pop()

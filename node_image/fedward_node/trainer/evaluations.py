@@ -35,7 +35,7 @@ _log = logging.getLogger(__name__)
 
 
 class Evaluations:
-    """The scores of each evaluated model, any of which may become the delivered one."""
+    """Stores the per-case scores of every model that the site evaluates, since any of them may be delivered."""
 
     def __init__(self, state: Path, plan: Plan) -> None:
         self._plan = plan
@@ -53,7 +53,10 @@ class Evaluations:
         is_test: bool = False,
         thresholds: Mapping[str, float] | None = None,
     ) -> pb.Evaluation:
-        """Store a result's case scores, and return the evaluation to send. A classifier decides at `thresholds`."""
+        """Store the per-case scores of a model, and return the summary of them to send to the gateway.
+
+        `thresholds` are the probabilities from which a classifier's classes count as predicted.
+        """
         evaluation = pb.Evaluation(
             round=model.round,
             model_digest=model.digest,
@@ -85,16 +88,19 @@ class Evaluations:
         return CaseScores.from_json(gzip.decompress(path.read_bytes())) if path.exists() else None
 
     def test(self, model_digest: bytes) -> pb.Evaluation | None:
-        """Return a model's test, if it has been done."""
+        """Return the stored evaluation of a model on the test cases, or None if the model was not tested yet."""
         path = self._tests / f"{model_digest.hex()}.pb"
         return pb.Evaluation.FromString(path.read_bytes()) if path.exists() else None
 
     def store_test(self, evaluation: pb.Evaluation) -> None:
-        """Store a test, so that it is not repeated."""
+        """Store a model's evaluation on the test cases, so that the test is not run again."""
         write_file(self._tests / f"{evaluation.model_digest.hex()}.pb", evaluation.SerializeToString())
 
     def at_thresholds(self, validation: pb.Evaluation | None, thresholds: Mapping[str, float]) -> pb.Evaluation | None:
-        """Recompute a classifier's validation accuracy at the final decision thresholds. It stays at the site."""
+        """Return the validation metrics with a classifier's accuracy recomputed at the final decision thresholds.
+
+        The result is not sent to the hub.
+        """
         scores = self.scores(validation.model_digest, "validation") if validation is not None else None
         if validation is None or scores is None:
             return validation

@@ -70,7 +70,10 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
 
 
 def _check_opt_outs(data: Path, layout: str) -> OptOutCheck:
-    """Match the opt-outs to the cases. In the layout "files", whose cases are unknown here, only count the lines."""
+    """Count the lines of a data set's opt-out lists, the patients whom they exclude, and the unclear lines.
+
+    With the layout "files", only the training program knows the cases, so only the lines are counted.
+    """
     if not os.access(data, os.R_OK | os.X_OK):
         return OptOutCheck()  # the inspection reports that obstacle
     lines = sum(not line.is_header for line in read_opt_outs(data).lines)

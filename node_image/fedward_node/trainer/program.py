@@ -185,7 +185,7 @@ class ProgramProcess:
         self._number = 0
 
     def another(self, plan: Plan, state: Path) -> ProgramProcess:
-        """Return a second program on the same data."""
+        """Return a new `ProgramProcess` for the same site and data, with another plan and state folder."""
         return ProgramProcess(
             plan,
             self._job.site,
@@ -222,10 +222,11 @@ class ProgramProcess:
         await self._clean_up()
 
     async def _until_final(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Repeat an attempt after crashes.
+        """Await `attempt()` and return its result, calling it again each time that the training program crashes.
 
         Raises:
-            RefusedError: the failure is final, or the program has crashed `MOST_CRASHES` times.
+            RefusedError: the program has failed in a way that a restart cannot cure, or the program has crashed
+                `MOST_CRASHES` times.
             FreshPodError: the program keeps crashing, and the operator can replace the pod.
         """
         for crashes in itertools.count(1):

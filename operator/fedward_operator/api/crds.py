@@ -109,7 +109,10 @@ def _is_section(schema: Schema) -> bool:
 
 
 def _remove_defaults(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> None:
-    """Move the defaults of the `undefaulted` fields into their descriptions; a section's default becomes `{}`."""
+    """Remove the defaults of the `undefaulted` fields from a schema, and state them in the descriptions instead.
+
+    The default of an object with independent fields becomes `{}`.
+    """
     if not _overlaps(path, undefaulted):
         return
     if _is_section(schema):
@@ -130,7 +133,10 @@ def _unchanged(spec: type[BaseModel], mutable: tuple[str, ...], undefaulted: tup
 
 
 def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
-    """Return the CEL expression for "this field means what it meant before the update"."""
+    """Return a CEL expression that is true if an update of the resource leaves the field at `path` unchanged.
+
+    For most of the `undefaulted` fields, leaving the field out counts as equal to stating its default.
+    """
     if path in deprecated.IGNORED:
         return "true"
     new = f"self.{path}"

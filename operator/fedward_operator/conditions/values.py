@@ -58,7 +58,7 @@ def holds(conditions: Iterable[Mapping[str, Any]], kind: str) -> bool:
 
 
 def is_admitted(conditions: Iterable[Mapping[str, Any]]) -> bool:
-    """Return whether a SiteJob's hospital would run it, now or in its next window."""
+    """Return whether a SiteJob's conditions show that the hospital allows it, now or in its next scheduled hours."""
     admitted = find(conditions, "Admitted") or {}
     return admitted.get("status") == "True" or admitted.get("reason") == reasons.OUTSIDE_WINDOW
 

@@ -146,7 +146,7 @@ class Sign:
 
 @dataclass(frozen=True, slots=True)
 class Deny:
-    """Deny a request."""
+    """The decision to deny a site's certificate signing request, with the reason as `message`."""
 
     message: str
 

@@ -15,14 +15,20 @@ CONDITION = "LabelsDoubtful"
 
 
 def site_verdict(progress: pb.SiteStatus | None, before: Mapping[str, Any]) -> Mapping[str, str] | None:
-    """Return a site's `labelCheck`. It stays in the status when the aggregator has gone."""
+    """Return the `labelCheck` field of a site's status, which says whether its labels agree with the model.
+
+    If the aggregator reports no result, for example because it has ended, the value in `before` is kept.
+    """
     if progress is None or not progress.label_check.reason:
         return before.get("labelCheck")
     return {"reason": progress.label_check.reason, "message": progress.label_check.message[:LONGEST_VERDICT]}
 
 
 def labels_condition(sites: Sequence[Mapping[str, Any]]) -> Finding | None:
-    """Return the condition LabelsDoubtful; None before any verdict. It is false only if every site was judged."""
+    """Return the job's condition LabelsDoubtful, or None while no site has a result of its label check.
+
+    The status is True if any site's labels are suspect, False if every site's check found no fault, and else Unknown.
+    """
     verdicts = {site["name"]: site["labelCheck"] for site in sites if "labelCheck" in site}
     if not verdicts:
         return None

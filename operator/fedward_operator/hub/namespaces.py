@@ -17,7 +17,11 @@ class ResearchNamespaces:
     informers: Mapping[str, Sequence[Informer]] = field(default_factory=dict)
 
     def obstacle(self, namespace: str) -> Problem | None:
-        """Return why no job can run in a namespace. The caches then say nothing about its objects."""
+        """Return why no job can run in a namespace, or None if jobs can.
+
+        If there is such a problem, the operator does not watch the namespace, so its caches lack that namespace's
+        objects.
+        """
         if not self.informers:
             return None
         if namespace not in self.informers:

@@ -136,7 +136,7 @@ class HubReconciler:
             return _without_plan(status, _explain(error))
 
     async def _keep_record(self, owner: Owner, job: Manifest) -> float | None:
-        """Update the annotation from which a job's uid and status are restored after a backup.
+        """Update the annotation from which a FederatedJob gets its uid and status back when a backup is restored.
 
         If the controller is busy, the write is put off, and the seconds until the next try are returned.
         """
@@ -152,7 +152,7 @@ class HubReconciler:
         return None
 
     async def _recover(self, owner: Owner, before: Manifest, record: backup.Record) -> None:
-        """Give a restored job its status."""
+        """Write the status of a FederatedJob that was restored from a backup, from the `record` in its annotation."""
         status = backup.restored_status(record)
         plan = await self._client.find(kinds.CONFIG_MAP, owner.namespace, naming.plan(owner.name))
         if plan is not None and (choices := (plan.get("data") or {}).get("choices.json")):
@@ -283,7 +283,10 @@ class HubReconciler:
         await _all(writes)
 
     async def _run_aggregator(self, owner: Owner, spec: FederatedJobSpec, attempt: int, *, has_model: bool) -> None:
-        """Apply the network policy, and only then the Job: its first container runs the researcher's image."""
+        """Apply the aggregator's NetworkPolicy, and then create its Kubernetes Job unless this attempt has one.
+
+        The policy must come first, because the Job's first container runs the researcher's image.
+        """
         policy = resources.network_policy(owner, self._settings)
         found = own(self._caches.network_policies, owner, naming.aggregator(owner.name))
         if found is None or found.content != network_policy_hash(policy["spec"]):
@@ -311,7 +314,7 @@ class HubReconciler:
         *,
         suspend: bool,
     ) -> list[Coroutine[Any, Any, object]]:
-        """Return coroutines that apply the SiteJob of each site in `attempts`, with that site's attempt."""
+        """Return a coroutine for each site in `attempts` that applies its SiteJob with that attempt number."""
         plan_text = (await self._planner.text(owner, plan) if attempts else "", plan.digest)
         manifests = (
             resources.site_job(
@@ -370,7 +373,7 @@ class HubReconciler:
         await self._client.patch(kinds.CLAIM, owner.namespace, name, changes)
 
     async def _connect(self, owner: Owner, seen: Observed, decision: Decision) -> None:
-        """Observe the aggregator while it runs, and dismiss revoked sites."""
+        """Follow the aggregator's progress while the job runs, and tell it to exclude the sites that were revoked."""
         if decision.stage is not Stage.RUNNING:
             self._aggregators.disconnect(owner.key)
         elif any(pod.ready for pod in seen.pods):
@@ -403,7 +406,11 @@ async def _all(writes: list[Coroutine[Any, Any, Any]]) -> None:
 
 
 def _without_plan(status: Manifest, why: Problem) -> PlanReference | Problem:
-    """Return the plan of a job whose ConfigMap is out of reach. No object of such a job is created or deleted."""
+    """Return what the status records of a job's plan, when the ConfigMap with the plan cannot be read.
+
+    The result carries the problem `why`, or is that problem if the status records no plan. No object of such a job is
+    created or deleted.
+    """
     return replace(recorded_plan(status), lost=why) if status.get("planDigest") else why
 
 

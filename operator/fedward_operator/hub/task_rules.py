@@ -1,4 +1,4 @@
-"""Settings of a job that do not fit its task."""
+"""Find the settings of a job that do not apply to its kind of task, such as segmentation or classification."""
 
 from __future__ import annotations
 

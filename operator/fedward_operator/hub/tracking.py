@@ -1,4 +1,7 @@
-"""Log a FederatedJob to MLflow once it has ended: one Job that runs `fedward track` on what the job left."""
+"""Log a FederatedJob to MLflow once it has ended.
+
+This is done by a tracker: a Kubernetes Job that runs `fedward track` on the files that the aggregator has left.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +84,7 @@ def tracker_job(owner: Owner, spec: FederatedJobSpec, ended: Manifest, settings:
 
 
 class TrackerReconciler:
-    """Create the trackers of jobs. Whatever fails here, the job itself is not affected."""
+    """Creates the Kubernetes Jobs that log ended jobs to MLflow. A failure here does not affect the FederatedJob."""
 
     def __init__(self, client: Client, caches: HubCaches, settings: HubSettings) -> None:
         self._client, self._caches, self._settings = client, caches, settings
@@ -93,7 +96,7 @@ class TrackerReconciler:
     async def reconcile(
         self, owner: Owner, job: Manifest, spec: FederatedJobSpec, decision: Decision
     ) -> Problem | None:
-        """Create the tracker of a job that has ended; return why that failed."""
+        """Create the Kubernetes Job that logs an ended job to MLflow, if needed; return the problem if that fails."""
         status, tracker = job["status"], self.observe(owner)
         if spec.tracking is None or decision.stage not in (Stage.COMPLETED, Stage.FAILED):
             return None

@@ -9,7 +9,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind; if it is `metadata_only`, lists and watches leave out spec, data and status."""
+    """A kind of Kubernetes object. With `metadata_only`, lists and watches leave out spec, data and status."""
 
     group: str
     version: str

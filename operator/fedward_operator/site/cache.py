@@ -29,7 +29,7 @@ from fedward_operator.site.views import (
 
 @dataclass(frozen=True, slots=True)
 class SiteSettings:
-    """Options of the site role, named and described as on the command line."""
+    """The settings of a hospital's operator. Its command-line options have the same names, and describe them."""
 
     site: str
     federation: str

@@ -69,7 +69,10 @@ def _is_copy_of(source: SiteJobView, copy: SiteJobView) -> bool:
 
 
 class Mirror:
-    """Reconciles the two copies of a SiteJob. It must not run before the hub's SiteJobs are known."""
+    """Copies each SiteJob from the hub's cluster to the hospital's, and its status back.
+
+    It must not run before the hub's SiteJobs are in the cache, because it deletes copies whose original is missing.
+    """
 
     def __init__(self, hub: Client, client: Client, caches: SiteCaches, settings: SiteSettings) -> None:
         self._hub, self._client, self._caches = hub, client, caches

@@ -324,7 +324,10 @@ def _prefer_node_of_claim(pod: Manifest, volume: Volume) -> None:
 
 
 def _placement(node_selector: Mapping[str, str], tolerations: Sequence[Toleration]) -> Manifest:
-    """Return where a pod with patient data may run; the chart's nodes are those of operator and gateway."""
+    """Return the `nodeSelector` and `tolerations` of a pod that reads patient data.
+
+    The chart's own node settings are not used, because they are meant for the operator and the gateway.
+    """
     dumped = [each.model_dump(by_alias=True, exclude_none=True) for each in tolerations]
     return {"nodeSelector": dict(node_selector), "tolerations": dumped}
 
@@ -421,9 +424,10 @@ def inspection_job(
 
 
 def _inspection_containers(dataset: Dataset, min_cases: int, settings: SiteSettings) -> list[Manifest]:
-    """Return the containers whose termination messages together are the report.
+    """Return the containers of the pod that inspects a data set, and reports through their termination messages.
 
-    None is an init container: a pod is not ready while one runs, and Kueue evicts a pod that is not ready for long.
+    A report with statistics is too long for one message, so further containers each carry a part. They are not init
+    containers: a pod is not ready while one of those runs, and Kueue evicts a pod that is not ready for long.
     """
     container = restricted_container(
         INSPECTION,

@@ -1,4 +1,7 @@
-"""Who may use a dataset and until when, a person's refusal of a job, and what makes a policy risky."""
+"""Check a job against its data set's end date and allowed namespaces, and against a refusal by hospital staff.
+
+This module also finds the settings of a policy that put patients' privacy at risk.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ Objection = tuple[str, str]
 
 
 def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Iterator[Objection]:
-    """Yield what the terms of a job's dataset forbid. The researcher reads the messages."""
+    """Yield an objection if the job's data set is past its end date, and one if its namespace may not use it.
+
+    The messages are shown to the researcher.
+    """
     dataset = policy.dataset(job.dataset)
     if dataset is None:
         return
@@ -30,16 +36,19 @@ def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Ite
 
 
 def offered_until(job: SiteJobView, policy: SitePolicySpec | None) -> datetime | None:
-    """Return when the hospital stops offering a job's dataset; None if there is no end.
+    """Return until when the policy allows jobs to use this job's data set; None if there is no end date.
 
-    If the dataset has been removed from the policy, the time that the SiteJob's status has recorded counts.
+    If the data set has been removed from the policy, the date recorded in the SiteJob's status is returned.
     """
     dataset = policy.dataset(job.spec["dataset"]) if policy else None
     return dataset.ends if dataset else read_time(job.status.get("offeredUntil"))
 
 
 def find_refusal(job: SiteJobView) -> Objection | None:
-    """Return what the researcher sees of a person's refusal: the reason that was given, and never the name."""
+    """Return the objection that the researcher sees if hospital staff have declined a job, and otherwise None.
+
+    It has the reason that was given, but never the person's name.
+    """
     if not job.decliner:
         is_standing = job.was_declined and not job.approver
         return (reasons.DECLINED, "the hospital declined the job before its site was restored") if is_standing else None
@@ -48,7 +57,7 @@ def find_refusal(job: SiteJobView) -> Objection | None:
 
 
 def risks(policy: SitePolicySpec) -> Iterator[Objection]:
-    """Yield what a data-protection officer would object to in a policy."""
+    """Yield an objection if a policy runs jobs without approval, and one if it lets a single patient's scores leave."""
     terms = {dataset.name: policy.for_dataset(dataset.name) for dataset in policy.datasets}
     if names := [name for name, each in terms.items() if each.approval == "automatic"]:
         text = f"any researcher's code runs on {', '.join(names)} without approval; set approval: manual"

@@ -26,15 +26,15 @@ _log = logging.getLogger(__name__)
 
 
 class CohortFolder:
-    """The files about the cohort of one data set.
+    """The folder through which the trainer process and its training program exchange the cohort of one data set.
 
     Attributes:
         data: the file that holds the path of the data set's folder.
         key: the file that holds the key of the pseudonyms.
-        fixed: the cohort as the gateway has it; the agent writes it.
-        found: the cohort as the program last found it.
-        erased: the pseudonyms of the patients who have opted out, and whose data the agent has erased from the job's
-            files.
+        fixed: the file with the cohort that the gateway has stored. The trainer process writes it.
+        found: the file in which the training program reports the cohort after reading the data.
+        erased: the pseudonyms of the patients who have opted out, and whose data the trainer process has erased from
+            the job's files.
     """
 
     def __init__(self, path: Path) -> None:
@@ -94,7 +94,7 @@ class Candidate:
 
 
 class Enrolment:
-    """Decides which of a data set's cases a job uses, and for what.
+    """Decides which of a data set's cases a job uses, and whether for training, validation or test.
 
     Args:
         root: the data set's folder.
@@ -102,7 +102,7 @@ class Enrolment:
         is_external: the site only tests.
 
     Attributes:
-        matches: whom the opt-outs mean among the cases that were last given.
+        matches: the patients whom each opt-out line refers to, among the cases most recently passed to a method.
 
     Raises:
         UnreadableOptOutsError: the opt-outs cannot be read.
@@ -174,9 +174,10 @@ class Enrolment:
             write_file(self._folder.found, found.to_json())
 
     def _report_departures(self, cohort: Cohort) -> None:
-        """Report new opt-outs to the trainer agent at once.
+        """Write the cohort for the trainer process at once if further patients have left it by opting out.
 
-        Waiting for `place` would lose them if the data set is refused first for having too few patients.
+        Otherwise it would be written only by `place`, which is never reached if the data set is refused for having too
+        few patients.
         """
         if self._folder is not None and cohort.departed():
             path = self._folder.found
@@ -249,7 +250,7 @@ class Enrolment:
         )
 
     def _label_fingerprint(self, case: Candidate) -> str:
-        """Hash a label together with its case, so that the cases of one class do not look alike."""
+        """Return a keyed hash of a case's label and name, so that two cases of the same class get different hashes."""
         return self._pseudonym(case.label and f"{case.name}\0{case.label}")
 
     def _part_after(self, member: Member, earlier: Part | None) -> Part:

@@ -61,14 +61,14 @@ class Copy:
 
 
 class Selection:
-    """The patients who are erased from the files of one job.
+    """The patients whose data are to be erased from the files of one job.
 
     Args:
         key: the key of the pseudonyms.
         cohort: the job's cohort; it has no members if the job's program divides the cases itself.
         pseudonyms: the pseudonyms of the patients, or of one case of each.
-        suspects_strangers: a program may score its cases under other names than the cohort has. Such scores then count
-            as those of any selected patient who was held out.
+        suspects_strangers: whether scores under a name that the cohort lacks may belong to a selected validation or
+            test patient. A training program can report scores under names of its own.
 
     Attributes:
         patients: the pseudonyms of the selected patients who are in the cohort.

@@ -167,7 +167,7 @@ def _verdict(line: Line, found: set[str], patients: _Patients, named: set[str]) 
 
 
 class _Patients:
-    """Finds patients by an exact name, as labels.csv does, or by a similar one."""
+    """An index of a data set's patients, which finds them by an exact name or by a similar one."""
 
     def __init__(self, cases: Sequence[Named]) -> None:
         self._cases = cases
@@ -210,7 +210,7 @@ class _Patients:
         return self._unless_everybody({patient for patient in found if is_bare or patient.isdecimal()})
 
     def mentioned(self, cell: str) -> set[str]:
-        """Return the patients that a remark names, as a whole or by one of its words."""
+        """Return the patients whom a free-text cell of an opt-out line names, by its whole text or one of its words."""
         text = _DATE.sub("", cell)
         words = [word for word in re.split(r"[\s,;|/]+", text) if word and not SHORT_NUMBER.fullmatch(word)]
         fits = [self.fitting(each) or self.alike(each) for each in (text.strip(), *words) if each]

@@ -48,11 +48,12 @@ class Line:
     """One line of a list of opt-outs.
 
     Attributes:
-        file: the list's path, masked so that it names no patient.
+        file: the list's path, with parts hidden so that it names no patient.
         text: the whole line, which is matched too because a name may contain a comma.
         name: the first cell, or the cell in the column of names if there is a header.
-        others: the line's other cells; below a header, without the short numbers.
-        role: the heading pattern of the name's column, such as `name_index.PATIENT`, if there is a header.
+        others: the line's other cells. If the list has a header, cells with only a short number are left out.
+        role: what the column of names holds according to the header, as the pattern that its heading matches, such as
+            `name_index.PATIENT`.
         is_header: the line seems to be a header.
     """
 
@@ -98,7 +99,10 @@ def read_opt_outs(root: Path, known: Iterable[Path] | None = None) -> OptOuts:
 
 
 def unconsented(table: Path, dissent: str) -> UnreadableOptOutsError:
-    """Return the error for a table that denies consent. An unusual file name is not shown: it may be a person's."""
+    """Return the error for a data set's table in which a column shows that some patients have not consented.
+
+    `dissent` describes what was found. An unusual file name is not shown, because it may be a person's name.
+    """
     is_usual = table.stem.lower() in ("labels", "patients", "participants", "metadata", "consent")
     remedy = (
         f"list the patients without consent in {FILE} and remove the column, or rename it if it means something else"

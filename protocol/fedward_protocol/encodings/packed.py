@@ -49,7 +49,11 @@ _PRECISIONS = {"fp16": Precision.FP16, "bf16": Precision.BF16, "int8": Precision
 
 @dataclass(frozen=True, slots=True)
 class _Grid:
-    """A model's blocks as (name, start, stop), the number of each tensor's first block, and the file prefix."""
+    """The division of a model's tensors into numbered blocks, as packed files store them.
+
+    `blocks` has each block's (tensor name, start, stop), and `first` the number of each tensor's first block. `prefix`
+    has the bytes with which a packed file of this model begins.
+    """
 
     blocks: tuple[tuple[str, int, int], ...]
     first: Mapping[str, int]
@@ -75,7 +79,7 @@ def precision_of(encoding: Encoding, name: str = "") -> Precision:
 
 
 def record_nbytes(size: int, count: int, precision: Precision) -> int:
-    """Return the length of a record that stores `count` of a block's `size` values."""
+    """Return the bytes that a block of `size` values takes in a packed file, if `count` of them are stored."""
     return _padded(_places_nbytes(size, count)) + _padded(precision.nbytes(count))
 
 
@@ -167,7 +171,7 @@ class _Output:
 
 @dataclass(frozen=True, slots=True)
 class _Record:
-    """A block of `size` elements, of which `count` are stored."""
+    """One block of a packed file: `count` of its `size` values are stored in `data`, and the others are zero."""
 
     size: int
     count: int
@@ -200,7 +204,7 @@ class _Record:
 
 
 class PackedFile:
-    """A packed file from an untrusted sender, checked and memory-mapped; a `BlockSource`.
+    """A memory-mapped reader of a file in this module's sparse format. It checks the file, whose sender is untrusted.
 
     Raises:
         RefusedError: MALFORMED; WRONG_SHAPE, it belongs to another model.

@@ -1,4 +1,4 @@
-"""The plan's `data`."""
+"""The `data` section of a plan: the data set, its channels, and the regions or targets to learn."""
 
 from __future__ import annotations
 

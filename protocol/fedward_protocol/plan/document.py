@@ -108,7 +108,10 @@ class Plan(Frozen):
         return site in (self.evaluation.external_sites or ())
 
     def validates(self, model_round: int) -> bool:
-        """Return whether sites validate the model of a round. With noise, no ε is spent on an untrained one."""
+        """Return whether the sites evaluate the model of a round on their validation cases.
+
+        With `evaluation.noise`, an untrained model of round 0 is skipped, so that no ε is spent on it.
+        """
         if model_round == 0 and self.evaluation.noise is not None and self.model.initial is None:
             return False
         return model_round % self.evaluation.every == 0 or model_round == self.rounds.count

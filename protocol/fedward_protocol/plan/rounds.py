@@ -1,4 +1,4 @@
-"""The plan's `rounds`."""
+"""The `rounds` section of a plan: the number of rounds, and when a round closes."""
 
 from __future__ import annotations
 

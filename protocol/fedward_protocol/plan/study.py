@@ -1,4 +1,4 @@
-"""The plan's `study`."""
+"""The `study` section of a plan, in which the researcher describes the study to the hospitals."""
 
 from __future__ import annotations
 

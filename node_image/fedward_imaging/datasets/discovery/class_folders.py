@@ -1,4 +1,4 @@
-"""Give scans the class of the folder that they lie in: [SPLIT/]CLASS/[PATIENT/]FILE, or as the names show."""
+"""Give each scan the class that one of its folders is named after, usually as in [SPLIT/]CLASS/[PATIENT/]FILE."""
 
 from __future__ import annotations
 
@@ -96,7 +96,10 @@ def _class_level(paths: Sequence[_Folders], classes: Sequence[str]) -> int:
 
 
 def _are_numbered_patients(names: Collection[str]) -> bool:
-    """Return whether folders are like P1 and P2, or too many numbers to be classes."""
+    """Return whether folder names that differ only in a number stand for patients rather than classes.
+
+    They do if they start with a letter, like P1 and P2, or if there are too many of them to be classes.
+    """
     return differ_only_in_numbers(names) and (len(names) > _FEW_CLASSES or all(name[0].isalpha() for name in names))
 
 

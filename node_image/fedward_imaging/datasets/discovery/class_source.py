@@ -1,7 +1,7 @@
-"""Decide whether a table or the folders give the classes.
+"""Decide whether the classes of a data set's scans come from a table or from the names of their folders.
 
-A table that dataset.json names decides, and so does labels.csv. Any other outranks the folders if it names the scans
-and has a target's column, unless it only repeats what the folders say.
+A table that dataset.json names is always used, and so is labels.csv. Any other table is preferred to the folders if it
+lists the scans and has a target's column, unless it only repeats the folders' classes.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ FOLDER_TARGET = "class"
 def from_tables(
     candidates: Candidates, index: RowIndex, folder: Folder, wanted: Wanted, description: Description
 ) -> Reading | None:
-    """Read the classes from the tables, or return None if the folders give the classes.
+    """Read the scans' classes from the `candidates` tables; return None if their paths give the classes instead.
 
     Raises:
-        RefusedError: a table decides and cannot be followed, or several compete.
+        RefusedError: the table that has to be used is invalid, or it is unclear which of several tables to use.
     """
     has_column = any(has_targets(table, wanted) for table in candidates.tables) and bool(wanted)
     if any(case.classes for case in folder.cases) and not (description.tables and has_column):
@@ -63,7 +63,9 @@ def from_tables(
 
 
 def from_folders(folder: Folder, wanted: Wanted, description: Description) -> tuple[Folder, list[str | None]]:
-    """Return the folder with the classes that its paths give, and for each case the folder that may be its patient.
+    """Give each case the class that its path shows, and return the data set with these classes.
+
+    Also return for each case the name of the directory that may stand for its patient, or None.
 
     Raises:
         RefusedError: LABEL_MISSING if the folders are not classes, or DATASET_FORMAT_UNKNOWN if two levels of folders
@@ -114,7 +116,7 @@ def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Descript
 
 
 def _names_scans(table: Table, index: RowIndex, description: Description) -> bool:
-    """Return whether a table names any scan, even ambiguously."""
+    """Return whether a table's cells refer to any of the data set's scans, even if a cell fits several scans."""
     try:
         check_header(table, index)
         layout_of(table, index, [], description)

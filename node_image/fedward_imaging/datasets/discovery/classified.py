@@ -125,10 +125,10 @@ def find_with_targets(
 
 
 def find_any(root: Path, layout: str = "auto") -> Folder:
-    """Find the cases to segment or, in a folder without masks, those to classify.
+    """Find a data set's cases for segmentation or, if it has classes instead of masks, for classification.
 
     Raises:
-        RefusedError: the error of the table of labels if there is one, else that of `find_cases`.
+        RefusedError: no cases are found. If there is a table of classes, the error says what is wrong with it.
     """
     try:
         folder = find_cases(root, layout)
@@ -144,10 +144,10 @@ def find_any(root: Path, layout: str = "auto") -> Folder:
 
 
 def find_segmented(root: Path, layout: str) -> Folder:
-    """Find the cases to segment, for a job without targets.
+    """Find a data set's cases for segmentation. This is for jobs that name no classification target.
 
     Raises:
-        RefusedError: as `find_cases`; for a folder with classes instead of masks, with the target to name.
+        RefusedError: no cases are found. If the data set has classes but no masks, the error suggests a target.
     """
     try:
         return find_cases(root, layout)
@@ -166,7 +166,7 @@ def find_segmented(root: Path, layout: str) -> Folder:
 
 
 def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
-    """Return the data set as one for classification although no target was named; None unless it clearly is one.
+    """Read a data set for classification although the job names no target; None unless it clearly has classes.
 
     Args:
         root: the data set's folder.
@@ -199,9 +199,10 @@ def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Fo
 
 
 def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
-    """Return whether one of the supposed class folders really holds the masks of the scans in another.
+    """Return whether a folder that was taken for a class really holds the masks of the scans in another folder.
 
-    `refusal` is the error from reading the data set for segmentation. It must offer a way to pair these files.
+    `refusal` is the error from reading the data set for segmentation. The result is True only if that error suggests a
+    way to pair scans with masks.
     """
     assert folder.root is not None
     cases = [case for case in folder.cases if case.is_labelled]
@@ -236,10 +237,11 @@ def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
 
 
 def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
-    """Return the data set as one for classification if that fits better than the guessed `pairs` of scans and masks.
+    """Return the data set read for classification, or None if it should be segmented instead.
 
-    That needs a table of labels, class folders or declared targets. The result is None without them, or if the masks
-    fit their scans and cover exactly the cases that have a class.
+    `pairs` is the same data set with scans and masks paired by guessing. Classification needs a table of classes, class
+    folders or declared targets. Segmentation is kept if the masks have the sizes of their scans, and exist for exactly
+    the cases that have a class.
     """
     description = find_description(root, walk(root)[0])
     if description.labels or description.mask_names or description.lists_cases:

@@ -64,7 +64,7 @@ def mask_kinds(root: Path, images: Sequence[Path]) -> list[list[Path]]:
 
 
 def kinds_of(root: Path, images: Sequence[Path]) -> list[list[Path]]:
-    """Group files whose paths differ only in numbers and rare words."""
+    """Group image files whose paths are equal except for numbers and for words that few of the paths contain."""
     names = [[_pieces(words) for words in path_words(root, path)] for path in images]
     counts = Counter(piece for folders, stem in names for piece in {*folders, *stem})
     fewest = max(2, _COMMON * len(images))
@@ -77,7 +77,7 @@ def kinds_of(root: Path, images: Sequence[Path]) -> list[list[Path]]:
 
 
 def content_of(path: Path) -> Content | None:
-    """Read an image; None if it cannot be read."""
+    """Read an image file, and return whether it is a mask and with which values; None if it cannot be read."""
     try:
         status = path.stat()
         return _content(path, (status.st_ino, status.st_mtime_ns, status.st_size))

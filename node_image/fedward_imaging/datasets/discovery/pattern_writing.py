@@ -39,7 +39,10 @@ _MOST_PATTERNS = 6
 
 
 def checked_patterns(base: Path, cases: Sequence[Case], files: Sequence[Path]) -> dict[str, Any]:
-    """Return the fields of dataset.json that give exactly these cases; none if their names follow no pattern."""
+    """Return the path patterns for dataset.json that describe `cases`, after checking them against `files`.
+
+    The patterns may also match further scans that have no mask. The result is empty if no patterns fit.
+    """
     wanted = {frozenset(case.files) for case in cases}
     has_masks = any(case.label or case.masks for case in cases)
     for groups in _groupings(base, cases):
@@ -81,7 +84,10 @@ def rough_pattern(base: Path, paths: Sequence[Path]) -> str:
 
 
 def _groupings(base: Path, cases: Sequence[Case]) -> Iterator[list[list[int]]]:
-    """Yield ways to divide the cases among patterns: by their depth, by their outermost folder, and by their folder."""
+    """Yield ever finer ways to group the cases, as lists of their indices, so that each group gets one path pattern.
+
+    Cases are grouped first by the depth of their folder, then also by the outermost folder, and then by all folders.
+    """
     folders = [folders_of(base, case.files[0]) for case in cases]
     count = 0
     for levels in (0, 1, None):
@@ -196,7 +202,10 @@ def _affixes(texts: Iterable[str]) -> tuple[str, str]:
 
 
 def _around(column: _Column, variable: _Variable) -> tuple[_Column, _Column] | None:
-    """Return what precedes and what follows a placeholder's value, if every name has it."""
+    """Return the text before and the text after a placeholder's value in each case's file or folder name.
+
+    The result is None unless every name in `column` contains its case's value from `variable`.
+    """
     if not all(variable[position] and variable[position] in text for position, text in column):
         return None
     # The case 1 occurs twice in task1_1, and the right place leaves the same text around it as in the other names.

@@ -1,4 +1,8 @@
-"""Collect what dataset.json, split files and folders propose about patients and splits, alike for every task."""
+"""Find each case's patient and split in dataset.json, in split files and in the names of folders.
+
+Each of these sources makes proposals, and the one with the highest precedence is used. This is the same for
+segmentation and classification.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,9 @@ from fedward_protocol.reasons import RefusedError
 
 
 def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
-    """Return the patients and splits that the case list, dataset.json and the split files give, as ranked proposals.
+    """Return the patients and splits that the list of cases, dataset.json and the split files state for the cases.
+
+    Each statement is a `Proposal`, whose rank decides between sources that disagree.
 
     Raises:
         RefusedError: a declaration fits no case, or two contradict each other.
@@ -46,9 +52,9 @@ def settle(
 
     Args:
         folder: the data set's cases with their labels.
-        description: the data set's dataset.json. If it lists the cases, folders propose nothing.
-        proposals: the proposals from declarations and tables.
-        grouping: for each case, the folder that its layout takes for the patient even if it is not named like one.
+        description: the data set's dataset.json. If it lists the cases, the names of folders are ignored.
+        proposals: the patients and splits that dataset.json, split files and tables state for the cases.
+        grouping: for each case, the folder that stands for its patient in the data set's layout, whatever its name.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if those folders may as well be years or centres.
@@ -81,9 +87,10 @@ def settle(
 
 
 def _is_described(folder: Folder, description: Description) -> bool:
-    """Return whether dataset.json lists the cases, so that the names of folders imply nothing.
+    """Return whether dataset.json lists the cases, in which case folder names are not taken for patients or splits.
 
-    A labels.csv extends that list, because the DICOM import puts scans with only a class in imagesTs.
+    A labels.csv counts as part of that list, because the DICOM import puts scans that have a class but no mask in
+    imagesTs.
     """
     has_own_table = folder.is_table_chosen and not description.tables
     return description.lists_cases or (folder.format in LISTED_FORMATS and (folder.has_masks or has_own_table))
@@ -92,10 +99,10 @@ def _is_described(folder: Folder, description: Description) -> bool:
 def _folder_patients(
     folder: Folder, description: Description, grouping: Sequence[str | None], *, is_given: bool
 ) -> tuple[list[Proposal], tuple[Notice, ...]]:
-    """Propose the folders that seem to be patients, with a warning if their names do not confirm it.
+    """Return a patient for each case whose folder seems to be a patient's, and a warning if that is uncertain.
 
-    `is_given` says that another source names patients. Folders are then proposed only if they surely are patients, and
-    serve as aliases and for the cases that this source misses.
+    `is_given` says that another source, such as a table, already names patients. Folders are then used only if they
+    surely are patients. They serve as further names of the patients, and cover the cases that the other source omits.
     """
     names = grouping if any(grouping) else _named_patients(folder)
     members = [(case, name) for case, name in zip(folder.cases, names, strict=False) if name]
@@ -129,7 +136,10 @@ def _folder_patients(
 
 
 def _named_patients(folder: Folder) -> Sequence[str | None]:
-    """Return folders such as P01 or patient_7, if they hold cases that would otherwise count as different patients."""
+    """Return for each case its folder's name, if the folders are named like patients, such as P01 or patient_7.
+
+    The result is empty unless some folder groups cases that would otherwise count as different patients.
+    """
     assert folder.root is not None
     names = patient_folders.grouping_folders(folder.root, folder.cases)
     patients = group_cases(folder.cases, None) if names else []

@@ -1,4 +1,4 @@
-"""Read tables of labels: their files, their columns, and the scans that their rows mean."""
+"""Read the tables that give scans their classes: find the files, recognise the columns, and match rows to scans."""
 
 from fedward_imaging.datasets.tables.table import Row, Table, read_table
 

@@ -42,7 +42,7 @@ def is_key(name: str) -> bool:
 
 
 def columns_with(table: Table, role: re.Pattern[str]) -> list[int]:
-    """Return the positions of the columns that are named for a role."""
+    """Return the positions of the columns whose heading fits `role`, such as the pattern of headings for patients."""
     return [index for index, name in enumerate(table.columns) if has_role(name, role)]
 
 
@@ -79,7 +79,10 @@ def declared_column(table: Table, name: str, role: str) -> int:
 
 
 def column_for(table: Table, role: str, usual: re.Pattern[str], description: Description) -> int | None:
-    """Return the column of the "patient" or the "split": the declared one if this table has it, else by its name."""
+    """Return the position of the column for `role`, which is "patient" or "split"; None if there is none.
+
+    This is the column that dataset.json names if the table has it, and otherwise the one whose heading fits `usual`.
+    """
     name = description.columns.get(role)
     if name and has_column(table, name):
         return declared_column(table, name, role)
@@ -110,17 +113,17 @@ def class_in(cell: str) -> str | None:
 
 
 def meanings(column: str, description: Description) -> dict[str, str]:
-    """Return the classes that dataset.json gives the cells of a column, by each cell's normalised text."""
+    """Return the mapping from a column's normalised cell texts to class names that dataset.json declares."""
     return description.cell_values.get("", {}) | description.cell_values.get(class_name(column), {})
 
 
 def meaning_of(cell: str, column: str, description: Description) -> str:
-    """Return the class that dataset.json gives a cell, or else the cell."""
+    """Return the class name to which dataset.json maps a cell's text, or the text itself if it is not mapped."""
     return meanings(column, description).get(class_name(cell), cell) if description.cell_values else cell
 
 
 def why_no_classes(table: Table, column: int) -> str | None:
-    """Return why a column cannot be a target whose classes are taken from it, if so."""
+    """Return why a column's values cannot serve as classes (too long or too many), or None if they can."""
     classes = {row.line: name for row in table.rows if (name := class_in(row.cells[column]))}
     if line := next((line for line, name in classes.items() if len(name) > LONGEST_NAME), None):
         return f"has more than {LONGEST_NAME} characters in line {line}"

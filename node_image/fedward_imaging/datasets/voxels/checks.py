@@ -1,4 +1,4 @@
-"""Read every case, and find those that are damaged, labelled by another convention, or copies."""
+"""Read every case, and find damaged cases, duplicates, and masks whose values differ from the declared labels."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
 
 
 def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
-    """Read a case, and return what `keep` makes of it, or its problem."""
+    """Read and check one case. The result has the value of `keep(case, scan)`, or the error that makes it unusable."""
     values = None
     strays = Strays()
     try:

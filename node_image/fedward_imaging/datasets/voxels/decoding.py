@@ -33,10 +33,11 @@ _NAMED_SHADES = 5
 
 
 class Decoder:
-    """Reads the masks of one case.
+    """Reads the mask files of one case, and converts their pixel values or colours into label values.
 
     Args:
-        known: the values of the labels, with 0. None if each file is the mask of one label, in any shade.
+        known: the values of the labels, including 0. None if each file is the mask of one label, whatever value or
+            colour marks it.
 
     Attributes:
         findings: the codes of the warnings that reading has raised so far.
@@ -160,7 +161,10 @@ def is_black_and_white(present: Set[int]) -> bool:
 
 
 def _shade_of_only_label(census: Census, declared: int) -> int:
-    """Return the stored value that shows a mask's only label. It may be white although another value is `declared`."""
+    """Return the pixel value that marks the label in a mask with only one label.
+
+    Such a mask may use 1 or white, although the data set has `declared` another value for the label.
+    """
     usual = 255 if census.is_painted and declared < VISIBLE else declared
     if census.is_blurred:
         return usual

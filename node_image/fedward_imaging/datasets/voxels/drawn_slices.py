@@ -1,8 +1,9 @@
-"""Tell known slices from undrawn ones, in a data set that declares `"emptySlices": "undrawn"`.
+"""Find the slices whose labels are known, in a data set in which only some slices of each scan were annotated.
 
-Nobody draws an empty slice, yet a model must learn what lies beyond an organ. So the annotator's rhythm is continued:
-if every third slice is drawn, every third slice beyond the last one counts as background. Organ and background then
-have about the same proportion as in a complete mask, both in training and in the Dice.
+Such a data set declares `"emptySlices": "undrawn"`. A slice without the organ cannot be told from one that was skipped,
+yet a model must learn what lies beyond an organ. So the annotator's interval is continued: if every third slice is
+drawn, every third slice beyond the last one counts as background. Organ and background then have about the same
+proportion as in a complete mask, both in training and in the Dice.
 """
 
 from __future__ import annotations
@@ -50,7 +51,10 @@ class DrawnSlices:
 
 
 def find_drawn_slices(mask: NDArray[np.bool_], spacing: Sequence[float]) -> DrawnSlices:
-    """Return the known slices of a volume, from the voxels (X, Y, Z) that have any label."""
+    """Return which slices of a partly annotated volume are drawn or count as background.
+
+    `mask` (X, Y, Z) marks the voxels that have any label.
+    """
     axis = drawing_axis(mask, spacing)
     is_known = slices_with(mask, axis)
     drawn = np.flatnonzero(is_known).tolist()
@@ -84,9 +88,10 @@ def _structures(slices: NDArray[np.bool_], drawn: list[int]) -> list[list[int]]:
 
 
 def _margin_without_gaps(slices: NDArray[np.bool_], end: int, spacing: Sequence[float], axis: int) -> int:
-    """Return how many slices beyond a structure's last drawn slice, `end`, the known background begins.
+    """Return the distance in slices from a structure's outermost drawn slice to the first that counts as background.
 
-    If the structure has tapered off there, that is the next slice. Otherwise it may go on for as far as it is wide.
+    `end` is the index of that drawn slice in `slices`. If the structure has tapered off there, the distance is 1.
+    Otherwise the structure is assumed to go on for as far as it is wide.
     """
     areas = slices.sum(axis=(1, 2)) * math.prod(spacing) / spacing[axis]
     if 2 * areas[end] <= areas.max():

@@ -1,4 +1,7 @@
-"""Replace the soft edges and stray pixels of a mask by the value or colour of a label or of the background."""
+"""Clean a mask whose blurred edges or scattered pixels have values or colours that belong to no label.
+
+These pixels are called strays. Each gets the value of a label or of the background.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ def foreign_shades(census: Census, known: Set[int]) -> list[int]:
 
 
 def without_strays(shades: NDArray[Any], census: Census, known: Set[int]) -> NDArray[Any]:
-    """Replace the stray pixels of a mask (X, Y, Z) by `known` values or colours.
+    """Give each pixel of a mask (X, Y, Z) whose value or colour is not in `known` one that is.
 
     The caller must first check with `foreign_shades` that no unknown value covers a real area.
     """

@@ -34,9 +34,10 @@ SATURATED_BINS = tuple(round(math.asinh(logit) * _BINS_PER_UNIT) for logit in _L
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """One or more neighbouring bins of a histogram: its cases, and the sums of their bin numbers and of the squares.
+    """One or more neighbouring bins of a histogram of predicted probabilities, merged into one count.
 
-    Each patient is counted in one cell only, so `patients` can be added up when cells are merged.
+    `sum` and `squares` are the sums of its cases' bin numbers and of their squares. Each patient is counted in one cell
+    only, so `patients` can be added up when cells are merged.
     """
 
     cases: int = 0
@@ -160,12 +161,12 @@ def protect(histogram: Histogram, min_cases: int) -> Histogram:
 
 
 def probability_at(bins: Floats) -> Floats:
-    """Return the probabilities at some bin numbers."""
+    """Convert bin numbers of a score histogram into the probabilities that they stand for."""
     return np.asarray(np.exp(-np.logaddexp(0, -logit_at(bins))))
 
 
 def logit_at(bins: Floats) -> Floats:
-    """Return the logits at some bin numbers."""
+    """Convert bin numbers of a score histogram into the logits that they stand for."""
     return np.asarray(np.sinh(bins / _BINS_PER_UNIT))
 
 

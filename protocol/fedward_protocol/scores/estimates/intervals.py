@@ -1,4 +1,7 @@
-"""What all 95 % intervals share. Plain Python: the images of gateway, aggregator and tracker have no SciPy."""
+"""The type of an estimate with a 95 % confidence interval, and the basic formulas for such intervals.
+
+This is plain Python, because the images of the gateway, the aggregator and the MLflow logger have no SciPy.
+"""
 
 from __future__ import annotations
 

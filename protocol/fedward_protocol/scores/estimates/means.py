@@ -124,7 +124,7 @@ def _skewness(moments: Moments, variance: float) -> float:
 
 
 def _hall(quantile: float, skewness: float) -> float:
-    """Return a quantile of the t statistic of a mean that has this skewness."""
+    """Correct a `quantile` of the t statistic for the `skewness` of the mean, with Hall's transformation."""
     if abs(skewness) < 1e-6:
         return quantile
     return 3 / skewness * (math.cbrt(1 + skewness * (quantile - skewness / 6)) - 1)

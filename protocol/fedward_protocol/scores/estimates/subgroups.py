@@ -35,7 +35,10 @@ class Decisions:
             raise ValueError("a subgroup has impossible counts")
 
     def share_correct(self) -> Estimate | None:
-        """Return sensitivity or specificity. The interval counts patients, since their cases may be alike."""
+        """Return the share of correct decisions: the sensitivity for positive cases, the specificity for negative ones.
+
+        The confidence interval takes the patients as the sample size, because one patient's cases may be alike.
+        """
         if not self.cases:
             return None
         share = self.correct / self.cases

@@ -1,4 +1,4 @@
-"""A classifier's threshold and its calibration, from the histograms that the sites release anyway."""
+"""Choose a classifier's decision thresholds, and compute its calibration curve, from the sites' score histograms."""
 
 from __future__ import annotations
 
@@ -19,13 +19,15 @@ _FEWEST_CASES = 10
 
 @dataclass(frozen=True, slots=True)
 class CalibrationPoint:
-    """Cases with similar probabilities: their mean probability, and the share of them that is positive.
+    """One point of a calibration curve: a group of cases with similar predicted probabilities.
+
+    `predicted` is their mean probability, and `observed` the share of them that is positive.
 
     Attributes:
         low: the lower limit of the observed share's 95 % interval.
         high: the upper limit of that interval.
         below: the probability at which the next group begins.
-        error_bound: how far merged cells can have moved the share.
+        error_bound: the largest error in `observed` that the sites' merging of histogram bins can have caused.
     """
 
     predicted: float
@@ -87,7 +89,10 @@ def decision_errors(sites: Sequence[Histogram], threshold: float) -> tuple[int, 
 
 
 def curve_error(sites: Sequence[Histogram], thresholds: Sequence[float]) -> float:
-    """Return how far sensitivity or specificity of the ROC curve can be off at any of some thresholds."""
+    """Return the largest error in the ROC curve's sensitivity or specificity at any of `thresholds`.
+
+    The error arises because the sites merge histogram bins that have few patients.
+    """
     errors = [0.0]
     for groups in ([site.positive for site in sites], [site.negative for site in sites]):
         least, most = _range_from(groups, position_of(np.array(thresholds)))
@@ -106,9 +111,10 @@ def _cases_from(group: Group, threshold: float) -> tuple[int, int, int]:
 
 
 def _range_from(groups: Sequence[Group], positions: Floats) -> tuple[Floats, Floats]:
-    """Return lower and upper bounds of the number of cases at or above each position, given as unrounded bin numbers.
+    """Return lower and upper bounds of the number of cases whose score is at or above each of `positions`.
 
-    By Cantelli's inequality, at most the share v / (v + d²) of a cell with variance v lies d or more above its mean.
+    The positions are unrounded bin numbers. Of merged bins, only the mean and the variance v of the cases are known. By
+    Cantelli's inequality, at most the share v / (v + d²) of these cases lies d or more above that mean.
     """
     cells = [cell for group in groups for cell in group.cells]
     cases = np.array([cell.cases for cell in cells], np.float64)
@@ -161,7 +167,10 @@ def calibration_curve(sites: Sequence[Histogram]) -> list[CalibrationPoint]:
 
 
 def _range_between(groups: Sequence[Group], edges: Floats) -> tuple[Floats, Floats]:
-    """Return the least and the most cases between each edge and the next. The outer edges enclose all cases."""
+    """Return lower and upper bounds of the number of cases whose score lies between each two neighbouring `edges`.
+
+    The edges are unrounded bin numbers. The first and the last are taken to enclose all cases.
+    """
     least, most = _range_from(groups, edges)
     least[0] = most[0] = sum(group.cases for group in groups)
     least[-1] = most[-1] = 0
@@ -169,7 +178,7 @@ def _range_between(groups: Sequence[Group], edges: Floats) -> tuple[Floats, Floa
 
 
 def _totals(sites: Sequence[Histogram]) -> tuple[Floats, Floats]:
-    """Return the positive and the negative cases in each bin."""
+    """Return the numbers of positive and of negative cases in each histogram bin, summed over the sites."""
     return np.sum([spread(site.positive) for site in sites], axis=0), np.sum(
         [spread(site.negative) for site in sites], axis=0
     )
