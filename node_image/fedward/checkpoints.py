@@ -8,10 +8,12 @@ from pathlib import Path
 
 
 class Checkpoints:
-    """The checkpoints in a state folder, seen from one round. Each is a file or a folder of the program's choice.
+    """Manages the checkpoints that a training program saves in its state folder, during one round.
+
+    A checkpoint is a file or a folder, as the program chooses.
 
     Attributes:
-        draft: Where the program saves this round's checkpoint. It counts only after `keep`.
+        draft: Where the program saves this round's checkpoint. Later rounds find it only after `keep` was called.
     """
 
     def __init__(self, state: Path, round_number: int) -> None:
@@ -30,13 +32,13 @@ class Checkpoints:
         return earlier[-1] if earlier else None
 
     def discard(self) -> None:
-        """Delete what an interrupted round has saved."""
+        """Delete the unfinished checkpoint that an interrupted round may have left."""
         _delete(self.draft)
 
     def keep(self) -> None:
-        """Turn the draft into this round's checkpoint, and delete all earlier ones except the latest.
+        """Keep what the program has saved at `self.draft` as this round's checkpoint.
 
-        This round started from that one, and needs it again if the round is repeated.
+        Of the earlier checkpoints, only the latest stays, because it is needed again if this round is repeated.
         """
         if not self.draft.exists():
             return

@@ -31,7 +31,10 @@ CLIENT = (sys.executable, "-I", "-S", __file__)
 
 
 def is_available() -> bool:
-    """Return whether a server works here. Forks are unsafe on macOS, and older kernels or sandboxes lack pidfd_open."""
+    """Return whether the fork server can run on this machine.
+
+    Forking is unsafe on macOS, and older kernels or sandboxes lack `pidfd_open`.
+    """
     try:
         os.close(_open_process(os.getpid()))
     except (OSError, AttributeError):
@@ -107,7 +110,10 @@ class _Program:
             os.kill(self.process, received[0] if received else signal.SIGKILL)
 
     def end(self, handle: int) -> None:
-        """Kill the children that the program has left, and send its exit code to the client; a signal is negative."""
+        """Clean up after the program has ended: kill its remaining children, and send the client its exit code.
+
+        If a signal ended the program, the code is the signal's negative number.
+        """
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.process, signal.SIGKILL)
         code = os.waitstatus_to_exitcode(os.waitpid(self.process, 0)[1])
@@ -140,9 +146,10 @@ def _receive(connection: socket.socket, most: int) -> bytes:
 
 
 def _end_with_client(lifeline: int) -> None:
-    """Begin a process group that the kernel kills once the client's end of this pipe closes.
+    """Put this process in a new process group, which the kernel kills as soon as the fork server's client ends.
 
-    This holds even if client and server are killed at the same instant.
+    `lifeline` is a pipe whose other end the client holds. This works even if the client and the fork server are killed
+    at the same instant.
     """
     os.setsid()
     os.set_inheritable(lifeline, False)
@@ -157,7 +164,10 @@ def _end_with_client(lifeline: int) -> None:
 
 
 def _take_over(request: dict[str, Any], files: list[int]) -> list[str]:
-    """Give this fork the client's streams, folder and environment, and return the program's arguments."""
+    """Give this forked process the standard streams, working folder and environment of the requesting client.
+
+    Return the command-line arguments of the program to run.
+    """
     for number, file in enumerate(files):
         os.dup2(file, number)
         os.close(file)

@@ -91,7 +91,7 @@ def groups_of(cases: Sequence[GivenCase]) -> list[str]:
 
 
 def files_of(case: object, data: Path) -> list[Path]:
-    """Return the paths of a case that begin with the data set's folder."""
+    """Return the paths in a training program's `case` that lie below the data set's folder, `data`."""
     return [path for path in map(Path, paths_in(case)) if path.is_relative_to(data)]
 
 

@@ -16,7 +16,10 @@ _TEST = "test"
 
 
 class Standalone:
-    """Takes the trainer agent's place. A round's model is the one that the program submitted in the round before."""
+    """Simulates the federation for a training program that is started by itself, without a hub.
+
+    Each round starts from the model that the program submitted in the round before.
+    """
 
     def __init__(self, current: Job, first: Arrays) -> None:
         self._site = current.site
@@ -29,7 +32,10 @@ class Standalone:
         write_tensors(self._model, first)
 
     def tasks(self) -> Iterator[dict[str, Any]]:
-        """Yield the fields of each task, after the one before was submitted."""
+        """Yield the fields of each `Task`: the training rounds, the last model's evaluation, and the test if any.
+
+        The program must submit each task before it takes the next.
+        """
         count = self._plan.rounds.count
         _print(f"running alone as site {self._site}, without aggregation or privacy filters; nothing is saved")
         for number in range(1, count + 1):
@@ -43,7 +49,10 @@ class Standalone:
             yield self._fields(count, trains=False) | {"number": count + 2, "tests": True}
 
     def receive(self, text: str) -> None:
-        """Print the metrics of a message with a result."""
+        """Take a JSON message from the training program, and print its metrics if it submits a result.
+
+        Of test metrics, only the names are printed.
+        """
         if result := json.loads(text).get("submitted"):
             means = [f"{name} {total / count:.4g}" for name, (total, count) in result["metrics"].items() if count]
             if self._title == _TEST:  # debugging must not reveal the test scores

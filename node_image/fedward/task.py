@@ -255,7 +255,10 @@ class Task:
             raise RefusedError(Reason.TRAINING_FAILED, detail)
 
     def _end(self) -> None:
-        """Check, when the program asks for the next task, that this one was answered."""
+        """Finish this task when the program asks for the next one.
+
+        Raise a RefusedError if the program has not submitted a result, unless the task was stopped.
+        """
         if self._is_answered or not self._federation._is_main:
             return
         if not self.stopped:
@@ -285,7 +288,7 @@ class Task:
         return metrics
 
     def _means(self, metrics: Mapping[str, Metric]) -> dict[str, tuple[float, int]]:
-        """Return each metric's sum over cases and their number."""
+        """Return each metric as a pair of its sum over cases and the number of those cases."""
         means = {}
         cases = self._federation.validation_cases
         if self.tests and self._federation.test_cases is not None:

@@ -19,10 +19,10 @@ _STATE_KEYS = ("state_dict", "model_state_dict", "model", "network_weights", "ne
 
 
 def read_weights(path: Path) -> dict[str, Values]:
-    """Return the floating-point tensors of a safetensors or PyTorch file as float32, without counters and masks.
+    """Read the floating-point tensors of a safetensors or PyTorch file as float32; skip integer and boolean ones.
 
     Raises:
-        RefusedError: MALFORMED.
+        RefusedError: MALFORMED if the file cannot be read as weights.
     """
     if _is_pytorch(path):
         return _read_pytorch(path)
@@ -51,7 +51,10 @@ def _as_float32(name: str, dtype: str, data: bytes) -> Values:
 
 
 def without_wrapper(weights: dict[str, Values], names: Collection[str]) -> dict[str, Values]:
-    """Remove a prefix of all names, such as DataParallel's `module.`, if that gives exactly the model's names."""
+    """Strip a common prefix, such as DataParallel's `module.`, from the tensor names in `weights`.
+
+    The weights are returned unchanged unless the stripped names are exactly the model's tensor names, `names`.
+    """
     stripped = weights
     while stripped.keys() != set(names):
         prefixes = {name.partition(".")[0] for name in stripped}
@@ -62,7 +65,10 @@ def without_wrapper(weights: dict[str, Values], names: Collection[str]) -> dict[
 
 
 def _is_pytorch(path: Path) -> bool:
-    """Return whether a file is a zip archive or a pickle, by its content, because its original name is lost."""
+    """Return whether a file begins like a PyTorch checkpoint, which is a zip archive or a pickle.
+
+    The content must decide, because the file no longer has its original name.
+    """
     with path.open("rb") as file:
         start = file.read(9)
     is_safetensors = start[8:] == b"{"

@@ -41,8 +41,8 @@ class PodView:
         problem: why it does not run.
         report: termination message of an inspection.
         controller: uid of its Job.
-        exhausted_node: the kubelet evicted it for lack of memory or disk.
-        lost_with_node: its Job counts it as failed, although its node restarted or did not admit it.
+        exhausted_node: whether the kubelet evicted the pod for lack of memory or disk.
+        lost_with_node: whether its Job counts the pod as failed only because its node restarted or did not admit it.
         gone_by: when the grace period of its deletion ends.
     """
 
@@ -86,11 +86,11 @@ class JobView:
         owner: uid of the FederatedJob at the hub; name of the SiteJob at a site.
         controller: uid of the object that it is deleted with.
         failed: reason and message once it has failed.
-        basis: digest of what a trainer or an inspection was started with.
+        basis: the digest of the settings with which a trainer or an inspection was started.
         ended_at: when it completed or failed.
         gpus: GPUs of its pod.
         failures: failed pods, without disrupted ones.
-        restarts: Jobs of this attempt that ended with a request for a fresh pod.
+        restarts: the number of Jobs in this attempt that ended by asking to be restarted in a new pod.
         suspended: whether Kueue or an administrator has suspended the Job.
     """
 
@@ -123,7 +123,10 @@ def controller_of(metadata: Mapping[str, Any]) -> str:
 
 
 def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
-    """Return a pod's view. With `is_private`, keep only the reason of a termination message: it may name patients."""
+    """Extract the fields that the reconcilers read from a pod's manifest.
+
+    With `is_private`, only the reason code of a termination message is kept, because its text may name patients.
+    """
     metadata, status = item["metadata"], item.get("status") or {}
     labels = metadata.get("labels") or {}
     return PodView(
@@ -200,7 +203,7 @@ def _job(labels: Mapping[str, str]) -> tuple[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """An Event: why Kubernetes could not create a pod of a Job."""
+    """A Kubernetes Event that says why a pod of a Job could not be created."""
 
     job: tuple[str, str]
     message: str
@@ -238,7 +241,10 @@ _VOLUMES = ("persistentvolumeclaim", "persistent volume", "volume node affinity"
 
 
 def diagnose(pods: Sequence[PodView], not_created: str | None) -> Problem | None:
-    """Return why a Job does not run, given its pods and why one could not be created; None if the newest runs."""
+    """Return why a Kubernetes Job is not running, judged by its newest pod; None if no problem is known.
+
+    If it has no pods, the result explains `not_created`, the error from creating one.
+    """
     if not pods:
         return explain_refusal(not_created) if not_created else None
     newest = max(pods, key=lambda pod: (not pod.ended and not pod.deleting, pod.created, pod.name))
@@ -259,7 +265,7 @@ def find_stranded(pods: Sequence[PodView], now: datetime) -> Problem | None:
 
 
 def explain_refusal(message: str) -> Problem:
-    """Return the reason for a message with which the API server refused an object."""
+    """Classify the API server's error message for an object that it refused: by admission, by a quota, or otherwise."""
     if any(each in message for each in _ADMISSION):
         return Problem(reasons.ADMISSION_REFUSED, message)
     if any(each in message for each in _LIMITS):

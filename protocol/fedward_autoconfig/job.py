@@ -20,7 +20,7 @@ from fedward_protocol.tasks import TaskName, task_of_job
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """An explicit spec as camelCase JSON, and the settings in it that were derived."""
+    """The result of automatic configuration: the job's completed spec as camelCase JSON, and the choices made."""
 
     spec: dict[str, Any]
     choices: tuple[Choice, ...]

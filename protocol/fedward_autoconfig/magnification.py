@@ -30,7 +30,7 @@ def differs_in_resolution(regions: Regions | None, pool: Pool) -> bool:
 
 
 def at_one_size(pool: Pool) -> Pool:
-    """Return the statistics as if every site's pictures covered the extent of the largest site's."""
+    """Return the pooled statistics as if all sites' pictures were stretched to the extent of the largest site's."""
     return pool_sites({name: _stretched(site, pool.largest_site.extent) for name, site in pool.sites.items()})
 
 

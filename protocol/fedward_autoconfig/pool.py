@@ -15,9 +15,10 @@ _MASKED_BELOW = 0.75
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """The estimated statistics of all sites' data together, with fields as in `Statistics`.
+    """The estimated statistics of all sites' data together, such as the typical spacing and extent of a scan.
 
-    `sites` holds each site's own statistics, in descending order of cases.
+    The fields mean the same as in one site's `Statistics`. `sites` holds those of each site, the one with most cases
+    first.
     """
 
     sites: Mapping[str, Statistics]

@@ -45,7 +45,10 @@ _SECONDS_PER_CROP = 0.5
 
 
 def uses_probe(draft: Draft, pool: Pool) -> bool:
-    """Return whether the job trains a DINOv2Probe, because it names one or because that is its best private model."""
+    """Return whether a job trains a DINOv2Probe, which is a linear head on frozen DINOv2 features.
+
+    It does if it names that network, or if it names none and this is the best choice under differential privacy.
+    """
     if draft.get("model.network") is not None:
         return draft.has_probe
     if not (draft.has_pretrained and draft.can_use(Capability.PROBE)):
@@ -65,13 +68,16 @@ def uses_probe(draft: Draft, pool: Pool) -> bool:
 
 
 def _affords_a_unet(draft: Draft, pool: Pool) -> bool:
-    """Return whether a long training has enough patients for a whole network to learn despite the noise."""
+    """Return whether a job of full effort has enough patients to train a whole U-Net despite the privacy noise."""
     signal = signal_to_noise(draft, draft.training_samples(pool.sites.values()), _ROUNDS)
     return not draft.is_quick and math.sqrt(_UNET_PARAMETERS) / signal <= MOST_NOISE
 
 
 def configure_probe(draft: Draft, pool: Pool, channels: int, outputs: int, memory_gib: float) -> None:
-    """Choose the network, crops and schedule of a DINOv2Probe. The job's channels and regions are chosen already."""
+    """Choose the network, crops and schedule for training a linear head on frozen DINOv2 features.
+
+    The job's channels and regions must already be chosen.
+    """
     reason = "every trained parameter receives noise, so only a linear head on frozen features trains and travels"
     draft.choose("model.network.name", DINOV2_PROBE, reason)
     draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
@@ -92,7 +98,7 @@ def configure_probe(draft: Draft, pool: Pool, channels: int, outputs: int, memor
 
 
 def _choose_steps(draft: Draft, samples: list[int]) -> int:
-    """Choose the loss, rounds, momentum and learning rate of a probe, and return the number of rounds."""
+    """Choose the loss, rounds, server momentum and learning rate of a DINOv2Probe; return the number of rounds."""
     draft.choose("training.loss", "DiceCE", "the length of the steps was chosen with this loss")
     rounds = max(1, draft.choose("rounds.count", _ROUNDS, "each is one step on all patients"))
     reason = "momentum averages the noise of several rounds"

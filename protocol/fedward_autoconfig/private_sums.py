@@ -13,7 +13,7 @@ _LEAST_WEIGHT_CAP = 1024
 
 
 def signal_to_noise(draft: Draft, samples: Sequence[int], rounds: int) -> float:
-    """Return the signal-to-noise ratio of the patients' summed gradients, if one release took the job's whole budget.
+    """Return the signal-to-noise ratio of the patients' summed gradients, if one round spent the whole privacy budget.
 
     Args:
         draft: A job with differential privacy.
@@ -32,7 +32,11 @@ def signal_to_noise(draft: Draft, samples: Sequence[int], rounds: int) -> float:
 
 
 def choose_secure_sum(draft: Draft, samples: Sequence[int]) -> None:
-    """Choose secure aggregation if the sites share their noise, and the `training.weightCap` that it needs."""
+    """Turn on secure aggregation if each site adds only a share of the privacy noise.
+
+    For any job with secure aggregation, also choose a `training.weightCap` well above the largest site's number of
+    samples.
+    """
     if draft.get("training.differentialPrivacy.sharedNoise") is not None:
         draft.choose("aggregation.secure", True, "shared noise protects only the sum of the updates")
     if draft.get("aggregation.secure"):

@@ -62,18 +62,18 @@ _MANY_SITES_LOGIT_SCALE = 4
 
 @dataclass(frozen=True, slots=True)
 class _Recipe:
-    """The constants of the schedule at quick or at full effort.
+    """The constants from which a job's training schedule is computed, for the effort `quick` or `full`.
 
     Attributes:
         learning_rate: The learning rate of Adam and AdamW.
         decay: The name of the learning rate's schedule.
-        passes: Most times that the crops cover the data; it shortens the training of small data sets.
+        passes: The most passes over the data, counted in crops. This shortens the training on small data sets.
         rounds: The intended number of rounds. A job gets fewer if a round would be shorter than `round_steps`.
         round_steps: Fewest steps of the largest site in a round.
         work_per_second: The speed of a slow machine, in the unit of `Topology.work`. It sets a round's deadline.
         longest_round: Most steps of all sites in a round, so that enough rounds are left for momentum at the server.
         prefers_epochs: Whether each site works in proportion to its cases, if a round is long enough for that.
-        work: The factor on the budget of a quick training.
+        work: The factor on the number of steps that a quick training can afford.
         encoder_rate: The learning rate of a pretrained MobileNet.
     """
 
@@ -177,7 +177,7 @@ def _choose_logit_scale(draft: Draft, scale: int) -> None:
 
 
 def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int) -> tuple[float, str]:
-    """Return the steps of all sites in the whole job, and what limits them."""
+    """Return the number of optimiser steps of all sites together in the whole job, and the reason for that number."""
     epoch = samples / geometry.batch_size
     limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
     if draft.is_quick:
@@ -205,7 +205,10 @@ def _quick_work(draft: Draft, geometry: Geometry) -> float:
 
 
 def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], total_steps: float) -> list[int]:
-    """Choose `localEpochs` or `localSteps` unless one is given, and return each site's steps in a round."""
+    """Choose `training.localEpochs` or `training.localSteps`, unless the job sets one of them.
+
+    Return each site's number of optimiser steps in a round.
+    """
     if draft.get("training.localEpochs") is None and draft.get("training.localSteps") is None:
         round_steps = total_steps / recipe.rounds
         epochs = round_steps / sum(epoch_steps)
@@ -280,10 +283,10 @@ def _narrowing(draft: Draft) -> float:
 
 
 def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], rounds: int) -> None:
-    """Choose momentum at the server (Hsu et al., 2019).
+    """Choose FedAvgM and its server momentum (Hsu et al., 2019), if that suits the job's network and length.
 
-    An averaged model has advanced by the mean of the sites' steps, a pooled one by their sum. A momentum of β lengthens
-    the advance by 1 / (1 - β).
+    Averaging advances the model by the mean of the sites' steps, whereas training on the pooled data would advance it
+    by their sum. A momentum of β makes up for that, because it lengthens the advance by 1 / (1 - β).
     """
     # Momentum moves the weights away from the running statistics of batch normalisation, which are only averaged.
     # That was measured to be harmless for the slice networks alone.
@@ -317,7 +320,10 @@ def _sharing_rate(draft: Draft) -> float:
 
 
 def _evaluation_work(draft: Draft, pool: Pool, geometry: Geometry) -> float:
-    """Return the cost of predicting and scoring one case. Predicting a crop costs a third of training on it."""
+    """Estimate the computation for predicting and scoring one case, in the unit of `Topology.work`.
+
+    Predicting a crop counts as a third of training on it.
+    """
     is_fitted = draft.has_slice_network and draft.get("training.fitWindows")
     overlap = FITTED_OVERLAP if is_fitted else OVERLAP
     windows = 1.0

@@ -15,7 +15,9 @@ from fedward_protocol.tasks import BuiltInTask
 
 
 def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
-    """Choose `evaluation.noise`, and with it `evaluation.every`, once the rounds are known.
+    """Choose the noise on a differentially private job's scores, `evaluation.noise`, and how often it validates.
+
+    The number of rounds must already be chosen.
 
     Args:
         patients: The number of training patients at the largest site.

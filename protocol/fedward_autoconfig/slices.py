@@ -104,7 +104,11 @@ def suits_slices(draft: Draft, pool: Pool) -> bool:
 
 
 def _suits_3d(draft: Draft, pool: Pool, across: int | None) -> bool:
-    """Return whether the effort lets a 3D network learn more from the scans than a pretrained one from their slices."""
+    """Return whether a 3D network suits the scans better than a pretrained 2D network on their slices.
+
+    That depends on the job's effort, and on the thickness and number of the slices. `across` is the axis along which
+    the scans would be sliced.
+    """
     if across is None:
         return False
     shape = pool.shape(pool.spacing)
@@ -114,7 +118,10 @@ def _suits_3d(draft: Draft, pool: Pool, across: int | None) -> bool:
 
 
 def _keeps_slices(draft: Draft, pool: Pool, across: int | None) -> bool:
-    """Return whether a given spacing leaves the slices about as they are; a slice network does not resample them."""
+    """Return whether the job's `training.spacing`, if set, is close to the scans' own along the slice axis `across`.
+
+    A 2D network could not honour another value, because it does not resample between slices.
+    """
     check_dimensions(draft, pool)
     given = draft.get("training.spacing")
     if given is None or across is None:
@@ -127,14 +134,17 @@ def _is_thick(pool: Pool, across: int) -> bool:
 
 
 def _trains_only_a_head(draft: Draft, pool: Pool) -> bool:
-    """Return whether a private job gets a linear head on the frozen encoder; that was measured for pictures only."""
+    """Return whether a differentially private job trains only a linear head on a frozen, pretrained encoder.
+
+    This is chosen only for 2D images, because its benefit was measured only for them.
+    """
     has_encoder = draft.has_pretrained or draft.starts_from_resnet
     is_open = draft.get("model.network") is None and draft.get("model.trainable") is None
     return draft.is_private and not draft.filters and has_encoder and is_open and pool.dimensions == 2
 
 
 def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> Geometry:
-    """Choose `model.network`, the spacing or resizing, `training.patch` and `training.batchSize` for slices."""
+    """Choose the network, spacing or resizing, patch and batch size of a job that segments with a 2D network."""
     check_dimensions(draft, pool)
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
@@ -169,7 +179,7 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
 
 
 def choose_mirrored_prediction(draft: Draft) -> None:
-    """Let a slice network that the rules chose also predict the mirror image, if it trains on mirrored slices."""
+    """Turn on test-time mirroring for an automatically chosen 2D network, if it trains on mirrored slices."""
     axes = [axis for axis in draft.get("training.mirror") if axis != draft.get("model.network.args.slice_axis")]
     if draft.has_slice_network and draft.has_chosen("model.network.name") and axes:
         reason = "averaging the predictions for a scan and its mirror image is a little more accurate"
@@ -257,7 +267,10 @@ def _may_resize(draft: Draft, pool: Pool) -> bool:
 
 
 def _needs_one_size(draft: Draft, pool: Pool) -> bool:
-    """Return whether one spacing would show the same structures large at one site and small at another."""
+    """Return whether the sites' 2D images must be resized to one size because they differ in resolution.
+
+    Otherwise the same structures would appear large at one site and small at another.
+    """
     is_open = draft.get("training.resize") is None and _may_resize(draft, pool)
     if not (is_open and draft.can_use(Capability.PICTURE_SIZE)):
         return False
@@ -265,7 +278,10 @@ def _needs_one_size(draft: Draft, pool: Pool) -> bool:
 
 
 def _choose_picture_size(draft: Draft, pool: Pool) -> None:
-    """Resize all pictures to the smallest size that keeps their labels, within the limits on crops."""
+    """Turn on `training.resize`, and choose a `training.pictureSize` if the size of one crop would be too small.
+
+    That is the smallest size at which the labels are preserved, within the limits on crops.
+    """
     reason = "by the thickness of their labels, the sites' pictures probably show the same view at different scales"
     draft.choose("training.resize", True, reason)
     alike = at_one_size(pool)
@@ -303,7 +319,11 @@ def _pixels(site: Statistics) -> float:
 
 
 def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float], str]:
-    """Return a spacing at which a crop shows a whole slice, unless a thin label needs a finer one."""
+    """Return the spacing to which scans are resampled for a 2D network, and the reason for it.
+
+    It starts from the median spacing. A quick job coarsens it, so that a crop shows more of a slice. It is made finer
+    if a thin label needs that.
+    """
     spacing = [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in pool.spacing]
     reason = f"the median of {pool.cases} cases"
     finest = min(spacing[axis] for axis in plane)
@@ -323,7 +343,7 @@ def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float
 
 
 def _within_slices(spacing: Sequence[float], plane: Sequence[int], step: float) -> list[float]:
-    """Return a spacing that is no finer than `step` along the axes of a slice."""
+    """Return `spacing` with its values along the in-plane axes `plane` raised to at least `step`."""
     step = min(float(f"{step:.3g}"), COARSEST_SPACING)
     return [max(own, step) if axis in plane else own for axis, own in enumerate(spacing)]
 
@@ -353,7 +373,11 @@ def _coarsest_step(draft: Draft, pool: Pool, plane: Sequence[int], whole: float)
 
 
 def _enlarged_step(draft: Draft, pool: Pool, finest: float, whole: float) -> float:
-    """Return the spacing that the thinnest label needs, while a crop still shows most of a slice."""
+    """Return the in-plane spacing at which the thinnest label is enough pixels wide for the network.
+
+    The result is limited so that the scans are not enlarged too far beyond their own spacing `finest`, and so that a
+    crop still shows most of a slice. At the spacing `whole`, one crop shows all of it.
+    """
     needed = min(_thicknesses(draft, pool), default=math.inf) / _FEWEST_PIXELS_ACROSS
     return max(needed, finest / _MOST_ENLARGEMENT, _LEAST_VIEW * whole)
 

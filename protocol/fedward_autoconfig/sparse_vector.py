@@ -1,7 +1,7 @@
-"""Train a pretrained MobileNetUNet through the noise of the filter `svt`.
+"""Choose settings with which a pretrained MobileNetUNet learns despite the noise of the sparse-vector filter `svt`.
 
 The filter adds noise of twice its `clip` to each value, however small the update is. So the sites scale their updates
-until most values reach the clip, and the server alone sets the length of a step.
+up until most values reach the clip, and the server's learning rate alone sets the length of a step.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> N
 
 
 def small_clip_warning(plan: Plan) -> Iterator[str]:
-    """Warn if even the largest rate of the server cannot make up for the clip of the filter `svt`."""
+    """Yield a warning if the `clip` of the filter `svt` is too small even for the largest server learning rate."""
     rule = plan.aggregation
     if plan.training.update_rms and isinstance(rule, FedAvgM) and rule.server_learning_rate == MOST_SERVER_RATE:
         for each in plan.privacy.filters:

@@ -135,7 +135,7 @@ def predicted_class(probabilities: Iterable[float], threshold: float | None) -> 
 
 
 def given_thresholds(data: Data) -> dict[str, float]:
-    """Return the thresholds that a job states, by the key of the positive class."""
+    """Return the decision thresholds that a job sets in `data.targets`, by the name that scores use for the class."""
     targets = data.targets or ()
     given = {each.key: targets[each.target].threshold for each in scored_classes(targets)}
     return {key: threshold for key, threshold in given.items() if threshold is not None}

@@ -130,5 +130,5 @@ class LogThrottle:
         return self.times & (self.times - 1) == 0
 
     def reset(self) -> None:
-        """Reset the count: the next message is logged."""
+        """Forget the repeated message, so that the next message is logged whatever it is."""
         self._found = ""

@@ -91,7 +91,7 @@ class LabelledRegistry(CollectorRegistry):
         self.labels = dict(labels)
 
     def collect(self) -> Iterator[Metric]:
-        """Return the metrics with the labels, without the client's `_created` series."""
+        """Yield all metrics with the constant labels added, and without prometheus_client's `_created` series."""
         for metric in super().collect():
             copy = Metric(metric.name, metric.documentation, metric.type, metric.unit)
             copy.samples = [

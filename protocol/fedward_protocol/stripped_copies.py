@@ -27,7 +27,10 @@ def has_solver(names: Collection[str]) -> bool:
 
 
 def stripped_head(tensors: Tensors) -> Tensors:
-    """Return a linear head without its L-BFGS state and with rounded feature statistics; any other model unchanged."""
+    """Remove the patient statistics from a linear classifier: drop its L-BFGS state, and round its feature statistics.
+
+    The tensors of any other model are returned unchanged.
+    """
     if has_solver(tensors):
         tensors = {name: values for name, values in tensors.items() if not name.startswith(SOLVER)}
     return with_rounded_statistics(tensors)

@@ -115,7 +115,7 @@ Sample = tuple[str, tuple[str, ...], float]
 
 
 class WatchedJob(Protocol):
-    """What a scrape reads of a running job."""
+    """The attributes of a running job from which the aggregator computes its Prometheus metrics."""
 
     state: JobState
     connections: Connections
@@ -291,7 +291,7 @@ class Metrics(Collector):
         self.registry.register(self)
 
     def watch_job(self, job: WatchedJob) -> None:
-        """Read the job and its sites at each scrape."""
+        """Report the current state of the job and of its sites at each Prometheus scrape."""
         self._sources.append(partial(_job_samples, job))
 
     def watch_host(self, volume: Path, spool_nbytes: Callable[[], int], expires: Callable[[], datetime]) -> None:

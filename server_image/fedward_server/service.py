@@ -25,7 +25,10 @@ class Aggregator(Attendance, Transfers, Supervision):
         Supervision.__init__(self, job)
 
     def handler(self) -> grpc.GenericRpcHandler:
-        """Return the handler to register; it sends models as bytes, which the generated one cannot."""
+        """Return the gRPC handler with all methods of this service, to be added to a server.
+
+        It replaces the handler that protoc generates, which cannot send a model's chunks as raw bytes.
+        """
         service: Any = self
         methods: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
             "Attend": grpc.stream_stream_rpc_method_handler(

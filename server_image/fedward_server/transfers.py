@@ -99,7 +99,7 @@ class Transfers:
             self._job.changes.notify(site)
 
     def _find_model(self, request: pb.FetchModelRequest) -> tuple[Path, int]:
-        """Return the file and the length of a model or a patch."""
+        """Return the path and the size in bytes of the model, or the delta, that a site requests by its digest."""
         job = self._job
         check_job(request.job, job.state)
         models = {model.digest: (job.models.path(model.round), model.nbytes) for model in job.state.kept_models}
@@ -194,7 +194,7 @@ class Transfers:
     async def _receive_chunks(
         self, header: pb.UpdateHeader, upload: Upload, parts: AsyncIterator[pb.UpdatePart], slot: Slot
     ) -> bool:
-        """Write chunks until the update is complete; return False when the stream ends before.
+        """Write an update's chunks to `upload`; return True once it is complete, or False if the stream ends or stalls.
 
         Raises:
             RefusedError: a chunk cannot be taken, or the round has closed meanwhile.

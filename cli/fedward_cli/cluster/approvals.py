@@ -37,7 +37,7 @@ _REQUESTS_PATH = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A request that a person can approve.
+    """A SiteJob, or a site's certificate signing request, that a person can approve.
 
     Attributes:
         details: The fields to show before the approval, by name.

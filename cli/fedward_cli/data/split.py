@@ -132,7 +132,11 @@ def split_dataset(
 
 
 def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[Notice]]:
-    """Return the classes of the source, or a warning if it is split with its masks and its table cannot be read."""
+    """Return the classes to copy with the split data set (None if there are none), and any warnings.
+
+    A data set that is split for segmentation may also have a table of classes. If that table cannot be read, it is not
+    copied, and a warning says why.
+    """
     if folder.targets:
         return Classes(folder), []
     try:

@@ -22,7 +22,7 @@ _HEADER = """\
 
 
 def manifests(namespace: str) -> str:
-    """Return the authority, the sites and the unfinished jobs as YAML."""
+    """Return a backup of the hub as YAML: the Secret of its CA, its sites and its unfinished jobs."""
     federation, secret = find_authority(namespace)
     documents = [_portable(secret)]
     for site in _all("federatedsites"):

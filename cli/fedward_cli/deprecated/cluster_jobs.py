@@ -47,7 +47,7 @@ def find_either(name: str, namespace: str | None) -> Object:
 
 
 def log_lines(job: Object, site: str | None, since: str | None, follow: bool) -> Iterator[Object]:
-    """Yield each line of a job's log with `from`, `text` and `fields`.
+    """Yield the log lines of a job's pods, each as a dictionary with the keys `from`, `text` and `fields`.
 
     Raises:
         ClusterError: there is no such site or no pod, or the log may not be read.

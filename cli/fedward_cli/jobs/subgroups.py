@@ -12,7 +12,11 @@ from fedward_protocol.reasons import RefusedError
 
 
 def subgroup_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
-    """Yield the columns that a site's policy does not list, and what is wrong with its tables. No scan is read."""
+    """Yield a warning for each reason why a site will lack results for some of the job's subgroups.
+
+    Either the site's policy does not allow a subgroup column, or the site's table of subgroups has a fault. No scan is
+    read.
+    """
     if not plan.evaluation.subgroups:
         return
     from fedward_imaging.datasets.tables.subgroups import read_subgroups  # slow: imports the readers of images

@@ -95,9 +95,9 @@ def erase_departed(folder: Folder) -> None:
 
 
 def _in_report(out: Path) -> Iterator[Copy]:
-    """Yield the run's report as a file to erase from, if it contains pictures, which show validation cases.
+    """Yield the run's HTML report as a file with patient data, if it contains pictures of validation cases.
 
-    Erasing writes the report again with the remaining pictures.
+    To erase a patient from the report, it is written again with the remaining pictures.
     """
     from fedward_cli.report import write_report
 

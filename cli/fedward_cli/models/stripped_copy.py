@@ -1,4 +1,7 @@
-"""The copy that `fedward models strip` writes. The original stays as it is."""
+"""Write a copy of a model without the statistics of its training patients, for `fedward models strip`.
+
+The original is not changed.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,9 @@ from fedward_protocol.reasons import RefusedError
 
 
 def write_stripped_copy(source: Path, out: Path) -> list[str]:
-    """Copy a file of weights, a site's copy, a bundle or the bundle of a run, and return what was removed.
+    """Copy a model to `out` without its patient statistics, and return descriptions of what was removed.
+
+    `source` is a weights file, a bundle, a run's folder, or the copy of a delivered model that a site has stored.
 
     Raises:
         InputError: the source is none of these, or `out` exists or lies in the bundle.

@@ -38,7 +38,9 @@ class DicomCase(Case):
 
 @dataclass(slots=True)
 class DicomInputs:
-    """The DICOM scans, each with the path that it is named after, and the inputs that are no DICOM.
+    """The inputs of `fedward predict`, separated into DICOM scans (`cases`) and other paths (`others`).
+
+    Each scan comes with the path after which its result is named.
 
     Attributes:
         files: resolved paths of all DICOM files and archives, also of those that fail or are left out.

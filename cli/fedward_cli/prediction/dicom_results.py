@@ -68,10 +68,10 @@ def predict_series(
 
 
 def as_files(case: DicomCase, folder: Path) -> tuple[Case, list[str]]:
-    """Convert a scan to NIfTI files, so that the network gets what it would get from an imported data set.
+    """Convert a DICOM scan to NIfTI files in `folder`, so that it is read exactly like an imported scan.
 
     Returns:
-        The case of these files, and notes about the series.
+        The case that consists of the NIfTI files, and notes about the series.
 
     Raises:
         DicomError: the series cannot be read.

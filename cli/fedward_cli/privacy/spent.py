@@ -73,7 +73,10 @@ def patient_loss(site: SiteResult, network: Network) -> Loss | None:
 
 
 def update_loss(site: SiteResult) -> Loss | None:
-    """Return the privacy loss of a site's whole data set, given the noise of its gateway's filters."""
+    """Return the (ε, δ) of the noise that a site's gateway added to its updates; None if no ε is recorded.
+
+    This guarantee protects the site's data set as a whole, and not one patient.
+    """
     if site.update_loss:
         return _loss(site.update_loss)
     return Loss(site.spent_epsilon, site.delta) if site.spent_epsilon else None

@@ -29,7 +29,7 @@ _CALIBRATION = (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE)
 
 
 class SplitScores:
-    """The scores of one split.
+    """A run's scores on one split, such as validation or test, with methods that arrange them in tables.
 
     Attributes:
         metrics: The metrics' names as sites report them, the most relevant first.
@@ -218,7 +218,11 @@ class SplitScores:
         return UNKNOWN
 
     def verdict(self, gain: Score) -> str:
-        """Return how the federated model compares with the one trained alone, judged by the interval."""
+        """Return a verdict such as "better" or "not clearly different" on the federated model.
+
+        `gain` is its score minus that of a model which a site trained alone. The difference is clear only if its
+        confidence interval excludes 0.
+        """
         if gain.low is None or gain.high is None:
             return "undecided: no interval"
         if gain.low <= 0 <= gain.high:

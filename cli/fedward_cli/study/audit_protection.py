@@ -15,14 +15,17 @@ Facts = Mapping[str, Any]
 
 @dataclass(slots=True)
 class Protection:
-    """Collects the privacy protection of one job from its audit records. Add a repeated transfer only once.
+    """Collects from a job's audit records how its updates and scores were protected.
+
+    The caller must add an update or a set of scores only once, even if it was sent several times.
 
     Attributes:
-        terms: The job's terms as recorded at its last connection; empty in the logs of earlier releases.
+        terms: The job's limits and privacy settings as recorded at its last connection; empty in the logs of earlier
+            releases.
         filtered: The ε and δ that the gateway's filters gave each update; 0 without a guarantee.
         reported: For each update, the ε and δ that a patient had spent in the job, as the trainer reported them.
         unmasked: The number of updates that the hub could read.
-        colluding: The number of sites that may collude with the hub under shared noise.
+        colluding: The number of sites that may collude with the hub if each site adds only a share of the noise.
         exact_scores: The number of sets of scores that left without noise.
         noise: The privacy guarantee of the scores that left with noise.
     """

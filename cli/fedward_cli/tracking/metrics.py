@@ -1,4 +1,4 @@
-"""The Prometheus metrics of a tracker."""
+"""The Prometheus metrics of the process that logs a job to MLflow."""
 
 from __future__ import annotations
 

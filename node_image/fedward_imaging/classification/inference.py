@@ -16,7 +16,7 @@ from fedward_protocol.plan import Plan
 
 
 class FrozenFeatures:
-    """Computes the input of a linear head.
+    """Computes a case's features with the frozen, pretrained backbone, as input for a linear classifier.
 
     Args:
         plan: the job.

@@ -12,7 +12,10 @@ from fedward_protocol.plan import Plan
 
 
 class Network(Layers):
-    """The job's network with random weights, of which the last blocks and everything after them train."""
+    """The job's classifier network, with random weights.
+
+    The backbone is frozen, except for its last blocks and its final normalisation.
+    """
 
     def __init__(self, plan: Plan) -> None:
         architecture = architecture_of(plan.model)

@@ -46,7 +46,7 @@ class Prediction:
 
 
 class Predictor:
-    """A trained classifier, on a GPU if one works.
+    """Classifies scans with a trained model, on a GPU if a working one is available.
 
     Args:
         plan: the job that trained the classifier.
@@ -56,7 +56,7 @@ class Predictor:
         warn: receives the reason why a GPU is not used.
 
     Attributes:
-        gaps: the checks that this model lacks, or that are not calibrated.
+        gaps: messages about the checks for unusual scans that this model lacks, or that are not calibrated.
 
     Raises:
         RefusedError: NETWORK_INVALID if the weights are not those of this model, or the backbone is not available.

@@ -1,4 +1,7 @@
-"""Give cases the channel that dataset.json names under "resampleTo". `voxels.resampling` then moves their voxels."""
+"""Record in each case the channel onto whose voxel grid its other files must be resampled.
+
+dataset.json names that channel under "resampleTo". The resampling itself happens in `voxels.resampling`.
+"""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ def versions(files: Iterable[Path]) -> list[list[Path]]:
 
 
 def distinct_images(files: Iterable[Path]) -> list[Path]:
-    """Return the preferred version of each image file."""
+    """Return the image files, keeping only the preferred format of those that differ only in their ending."""
     return [group[0] for group in versions(files)]
 
 
@@ -74,7 +74,10 @@ def names_by_path(paths: list[Path]) -> list[str]:
 
 
 def count_kinds(files: Iterable[Path]) -> str:
-    """Count files by ending. Only known endings are named, because a name may hold anything."""
+    """Return a text such as "3 .png files, 1 other files" that counts the files by ending.
+
+    Unknown endings count as "other", because they could be part of a patient's name.
+    """
     counts = Counter(
         next((ending for ending in (*ENDINGS, *_OTHER_ENDINGS) if path.name.lower().endswith(ending)), "other")
         for path in files
@@ -94,5 +97,5 @@ def without_unpacked(found: Sequence[Path]) -> list[Path]:
 
 
 def image_files(files: Iterable[Path]) -> list[Path]:
-    """Return the images among files, without unpacked copies."""
+    """Return those of `files` that are images, without files such as CASE.nii that lie beside CASE.nii.gz."""
     return without_unpacked([path for path in files if ending_of(path.name)])

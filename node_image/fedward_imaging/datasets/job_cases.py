@@ -34,7 +34,7 @@ class Listed(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Split(Generic[T]):
-    """The usable cases of a site, in the order of their names.
+    """A site's usable cases, divided into training, validation and test, each in the order of their names.
 
     Attributes:
         skipped: number of unusable cases.
@@ -43,9 +43,10 @@ class Split(Generic[T]):
         test: the test cases; empty without `data.testFraction`.
         names: for "validation" and "test", the name and the patient of each case.
         listed: the cases of all three splits.
-        unclassified: by split, the cases that are counted, but have none of the job's classes and are in no other list.
-        set_aside: the number of cases that a person has set aside.
-        skipped_patients, set_aside_patients: the numbers of patients behind these two counts.
+        unclassified: by split, the cases that have none of the job's classes. They are counted, but are in no other
+            list.
+        set_aside: the number of cases that a person has excluded on purpose.
+        skipped_patients, set_aside_patients: the numbers of patients of the `skipped` and of the `set_aside` cases.
     """
 
     training: list[T]

@@ -53,7 +53,7 @@ def path_words(root: Path, path: Path) -> tuple[Words, Words]:
 
 
 def mentions(root: Path, path: Path, text: str) -> bool:
-    """Return whether the words of a text follow each other in a file's path, with its ending."""
+    """Return whether the words of `text` occur in a row in a file's path below `root`, including its ending."""
     folders, _ = path_words(root, path)
     words = (*folders, *words_of(path.name))
     return any(_contains(words, wanted) for wanted in (words_of(text), folder_words(text)))

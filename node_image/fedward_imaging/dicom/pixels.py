@@ -134,7 +134,7 @@ class Decoder:
         return _stored_bits(pixel_array(self._dataset, index=index, raw=True), self._pixels)
 
     def colours(self, index: int) -> NDArray[Any]:
-        """Return a colour frame (rows, columns, 3) as red, green and blue; from a palette, with 8 bits."""
+        """Return a frame as an RGB array (rows, columns, 3). Colours that come from a palette are reduced to 8 bits."""
         if self._dataset.PhotometricInterpretation == "PALETTE COLOR":
             colours = apply_color_lut(self.frame(index), self._dataset)[..., :3]
             return np.asarray(colours >> 8 if colours.max() > 255 else colours, np.uint8)

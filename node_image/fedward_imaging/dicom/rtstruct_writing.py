@@ -137,7 +137,10 @@ def _outlines(pixels: NDArray[np.bool_]) -> Iterator[Floats]:
 
 
 def _in_patient(outline: Floats, each: Slice) -> Floats:
-    """Place points (N, 2) by the slice's own header, so that they lie exactly in its plane."""
+    """Convert an outline's pixel coordinates (N, 2) on a slice to DICOM patient coordinates (N, 3).
+
+    The slice's own position and orientation are used, so that the points lie exactly in its plane.
+    """
     frame = each.frame
     steps = axes_of(frame.orientation)[:2] * np.array([[frame.spacing[1]], [frame.spacing[0]]])
     return np.asarray(outline @ steps + frame.position)

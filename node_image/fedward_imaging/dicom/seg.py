@@ -20,7 +20,7 @@ from fedward_imaging.io.grids import Affine, affine_of
 
 
 class Seg:
-    """A SEG file. Segments of the same label and type are one structure."""
+    """Reads the masks of a DICOM-SEG file. Segments with the same label and type are merged into one structure."""
 
     def __init__(self, file: Attributes) -> None:
         self._file = file
@@ -55,7 +55,10 @@ class Seg:
         return [images_of(_sources(self._groups[index])) for index in self._indices(name)]
 
     def draw(self, name: str, stack: Stack, only: Images | None = None) -> Drawing:
-        """Return the frames of a structure that are not empty, or only those that were drawn on some images."""
+        """Return the non-empty frames of the structure `name`, each with its position in space.
+
+        With `only`, frames that were not drawn on one of those source images are left out.
+        """
         numbers = self._numbers[name]
         sections = []
         for index in self._indices(name):

@@ -1,7 +1,7 @@
-"""Find the elements before the pixels of a well-formed little-endian image, quicker than pydicom.
+"""Parse the header of a well-formed little-endian DICOM image faster than pydicom does.
 
-With pydicom's parser, converting real series takes 1.1 (MR of 256 × 256) to 2.2 (PET of 30 × 27) times the CPU time.
-Every other file is left to it.
+All other files are left to pydicom. With its parser, converting real series takes 1.1 (MR of 256 × 256) to 2.2 (PET of
+30 × 27) times the CPU time.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ _AFTER_META = 0x00030000
 
 
 class Start(NamedTuple):
-    """The start of a file, and the element at which parsing stopped; `tag` is 0 at the file's end."""
+    """A DICOM file's parsed header, and the tag, offset and length of the element at which parsing stopped.
+
+    `tag` is 0 if parsing reached the end of the file.
+    """
 
     attributes: Attributes
     syntax: str
@@ -39,7 +42,10 @@ class Start(NamedTuple):
 
 
 def skim(data: bytes) -> Start | None:
-    """Parse the first bytes of a file; return None if anything is unusual, or its pixels start later."""
+    """Parse a DICOM header from the first bytes of a file, up to the pixel data.
+
+    Return None if anything is unusual, or if the pixel data do not start within `data`.
+    """
     if data[128:132] != b"DICM":
         return None
     try:
@@ -59,7 +65,10 @@ def skim(data: bytes) -> Start | None:
 
 
 def _walk(data: bytes, position: int, is_implicit: bool, last_tag: int) -> tuple[dict[Any, Any], int]:
-    """Return the elements before the first with a tag of at least `last_tag`, and the position of that one."""
+    """Parse DICOM elements from `position` until one has a tag of at least `last_tag`.
+
+    Return the parsed elements by tag, and the position of the element that ended the parsing.
+    """
     elements: dict[Any, Any] = {}
     while True:
         group, number, code, length = _EXPLICIT(data, position)

@@ -1,4 +1,7 @@
-"""The weights of the encoder that describes scans. A bundle has a copy, so that prediction needs no download."""
+"""Find and copy the weights of the pretrained encoder whose features are used to detect unusual scans.
+
+A bundle has its own copy of them, so that prediction needs no download.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ _USED_TENSORS = ("conv_stem.", "bn1.", *(f"blocks.{stage}." for stage in range(5
 
 
 def copy_encoder(model: Path) -> None:
-    """Write the encoder beside a model's weights.
+    """Copy the pretrained encoder that is used to detect unusual scans to a file beside the weights file `model`.
 
     Raises:
         RefusedError: the published weights are not available.

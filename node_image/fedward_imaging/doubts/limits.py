@@ -48,12 +48,18 @@ _UNIT = 5.0
 
 
 def may_describe(patients: int, min_cases: int) -> bool:
-    """Return whether statistics over this number of patients may leave the site for calibrating prediction checks."""
+    """Return whether a site has enough patients to send statistics about them, given its policy's `minCases`.
+
+    The statistics set the limits beyond which a prediction is flagged as doubtful.
+    """
     return patients >= _FEWEST_PATIENTS and not is_small_group(patients, min_cases)
 
 
 def first_rows(regions: int) -> NDArray[np.float32]:
-    """Return the initial, all-zero tensor of calibration statistics: one row for scan distances, and two per region."""
+    """Return the initial, all-zero tensor for the validation statistics by which predictions are flagged as doubtful.
+
+    It has one row for the distance of scans from the training scans, and two rows for each region.
+    """
     return np.zeros((1 + 2 * regions, ROW_LENGTH), np.float32)
 
 
@@ -66,7 +72,10 @@ def distance_row(distances: ArrayLike) -> NDArray[np.float32]:
 
 
 def confidence_row(confidences: ArrayLike) -> NDArray[np.float32]:
-    """Encode the confidences of a site's good segmentations of one region, as a row of the calibration tensor."""
+    """Summarise the model's confidences in its good segmentations of one region at a site.
+
+    The result is one row of the tensor of validation statistics from which `Limits` are computed.
+    """
     return _write_moments(np.subtract(_CEILING, confidences))
 
 
@@ -80,7 +89,7 @@ def presence_row(is_found: Sequence[bool]) -> NDArray[np.float32]:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The limits beyond which a prediction gets a note, as calibrated on a model's validation patients.
+    """The limits beyond which a prediction is flagged as doubtful, computed from a model's validation patients.
 
     Attributes:
         distance: the distance beyond which a scan is unlike the training scans; None if it is not calibrated.
@@ -94,9 +103,9 @@ class Limits:
 
     @classmethod
     def read(cls, tensor: Floats | None, regions: Sequence[str] = ()) -> Limits:
-        """Compute the limits from a model's tensor of validation statistics.
+        """Compute the limits for flagging predictions from the tensor of validation statistics that a model stores.
 
-        Without a tensor, nothing is calibrated.
+        If `tensor` is None, there are no limits.
         """
         if tensor is None:
             return cls()

@@ -47,9 +47,10 @@ class ScanCheck:
     def of_profiles(
         cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path, warn: Callable[[str], None] | None = None
     ) -> ScanCheck:
-        """Build the check from the statistics of the training scans that a network stores in its buffers, `profiles`.
+        """Build the check for unusual scans from `profiles`, the statistics of the training scans that a model stores.
 
-        The check takes a prepared scan (slices, channels, height, width). The encoder is looked for beside `weights`.
+        The check takes a prepared scan (slices, channels, height, width). The pretrained encoder that computes the
+        scan's features is looked for beside `weights`.
         """
         if warn and has_covariance(profiles):
             warn(COVARIANCE_WARNING)

@@ -73,7 +73,7 @@ class Study:
 
 @dataclass(slots=True)
 class _Batch:
-    """The images, drawings and damaged files that were found in one batch of files."""
+    """The DICOM images, the SEG and RTSTRUCT files (`drawings`) and the damaged files in one batch of files."""
 
     images: list[tuple[str | bytes | int, ...]] = field(default_factory=list)
     drawings: list[Drawing] = field(default_factory=list)
@@ -82,7 +82,7 @@ class _Batch:
 
 
 class Catalogue:
-    """An export's studies, which can be gone through several times."""
+    """An index of the DICOM files to import, grouped by study. The studies can be iterated several times."""
 
     def __init__(self) -> None:
         self._database = sqlite3.connect("")  # its file has no name, and ends with the process
@@ -151,7 +151,7 @@ class Catalogue:
                 self._join(parts)
 
     def _join_single_slices(self) -> None:
-        """Join studies of one file each whose slices form a stack."""
+        """Merge studies that have only one file each, if their slices lie in one folder and form one volume."""
         self._database.execute("CREATE TABLE single AS SELECT study FROM images GROUP BY study HAVING SUM(files) = 1")
         self._database.execute("CREATE INDEX single_by_study ON single (study)")
         is_single = "EXISTS (SELECT 1 FROM single WHERE single.study = images.study)"

@@ -83,7 +83,10 @@ def choose_scans(
     drawn_images: Images = frozenset(),
     trust_positions: bool = False,
 ) -> SeriesChoice:
-    """Find a study's scans: with one channel, each series that fits; with several, at most one.
+    """Match the series of a study to the channels, and return the resulting scans and the series left over.
+
+    With one channel, each matching series becomes a scan of its own, unless the channel's rule has `take`. With several
+    channels, the study gives at most one scan.
 
     Args:
         study: the series of one study.
@@ -138,7 +141,7 @@ def share_positions(first: Series, second: Series) -> bool:
 
 
 def read_channels(scan: Mapping[str, Stack], channels: Mapping[str, SeriesRule]) -> Iterator[Volume]:
-    """Yield each channel on the grid of the first.
+    """Read a scan's channels, and yield each as a volume that is resampled to the grid of the first channel.
 
     Raises:
         DicomError: a series cannot be decoded, or lies outside the first.
@@ -172,7 +175,10 @@ def _in_colour(picture: Stack, channels: Mapping[str, SeriesRule]) -> Scan:
 def _fitting_series(
     study: Sequence[Series], channels: Mapping[str, SeriesRule], drawn: Container[str], choice: SeriesChoice
 ) -> dict[str, list[Series]]:
-    """Return the series of each channel, and add all others to `choice` with their reason."""
+    """Return for each channel the series of a study that match its rule.
+
+    Series that match no channel are added to `choice.unused`, with the reason.
+    """
     fitting = {}
     reasons = {series.key: series.why_no_scan for series in study}
     scans = [series for series in study if not reasons[series.key]]
@@ -214,7 +220,7 @@ def _only_stack(
 
 
 def _take(stacks: list[Stack], which: str) -> Stack:
-    """Return the first or last stack by the time of acquisition, else by the series' number, else by its UID."""
+    """Choose the "first" or "last" (`which`) of several volumes, by acquisition time, series number and then UID."""
     times = [min(each.frame.moment.acquired for each in stack.slices) for stack in stacks]
     numbers = [_numbers(stack.series.info.series_number) for stack in stacks]
     ranks = [(time if all(times) else "", number) for time, number in zip(times, numbers, strict=True)]

@@ -29,7 +29,10 @@ class Doubt:
 
 
 def ranked(doubts: Iterable[Doubt], plan: Plan, on_picture: Callable[[], object]) -> tuple[Finding, ...]:
-    """Return the findings, the most doubtful first and with pictures. `on_picture` is called before each is drawn."""
+    """Return a record of each case's label check, sorted with the most doubtful label first.
+
+    The most doubtful cases also get pictures. `on_picture` is called before the pictures of each such case are drawn.
+    """
     findings = []
     for rank, doubt in enumerate(sorted(doubts, key=lambda each: -each.value)):
         listed = doubt.case

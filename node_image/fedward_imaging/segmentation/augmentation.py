@@ -1,6 +1,7 @@
-"""Make crops from their sources on the device that trains: turn and mirror each, then change all intensities at once.
+"""Cut and augment training crops on the device that trains.
 
-MONAI's random transforms take one image at a time, and would draw their own random numbers.
+Each crop is rotated and mirrored by itself, and then the intensities of all are changed at once. MONAI's random
+transforms are not used, because they take one image at a time and would draw their own random numbers.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ _TINY = 1e-7
 class Crop(NamedTuple):
     """One training example: an image (channels, *patch) and a label map (1, *patch).
 
-    The map's values are row numbers of the table `parts`, which says for each region whether such a voxel is outside it
-    (0), inside it (1) or unknown (2).
+    Each value of the label map is the index of a row in the table `parts`. That row says for each region whether the
+    voxel is outside it (0), inside it (1) or unknown (2).
     """
 
     image: torch.Tensor
@@ -96,7 +97,7 @@ def _blurred(image: torch.Tensor, deviations: Sequence[float]) -> torch.Tensor:
 
 
 def _factors(images: torch.Tensor, values: list[list[float]]) -> torch.Tensor:
-    """Return a value for each crop, or for each of its channels, in a shape that fits the batch."""
+    """Convert values for each crop, or each of its channels, to a tensor that broadcasts over the batch `images`."""
     return images.new_tensor(values)[..., None, None, None]
 
 

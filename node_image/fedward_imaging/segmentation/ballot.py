@@ -45,7 +45,10 @@ class Ballot:
             self._voters[region].add(object() if self.patient is None else self.patient)
 
     def merge(self, case: Ballot) -> None:
-        """Add the Dice gains that another thread has collected for one case, and count that case for `self.patient`."""
+        """Add the results of one case, which another thread has collected, to the site's totals for `self.patient`.
+
+        The results are the changes in Dice from keeping only the largest connected component of each region.
+        """
         for region, gain in case.gains.items():
             self.gains[region] += gain
             if case._voters[region]:

@@ -112,7 +112,10 @@ def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], N
 
 
 def original_parts(case: dict[str, Any]) -> NDArray[Any]:
-    """Return a prepared case's label map (X, Y, Z) on the scan's own grid. Its values are rows of `case["parts"]`."""
+    """Return a prepared case's label map (X, Y, Z) on the scan's original grid.
+
+    Each value is the index of a row in the table `case["parts"]`, which says which regions the voxel belongs to.
+    """
     values = np.frombuffer(zlib.decompress(case["truth"]), case["label"].numpy().dtype)
     return values.reshape(case["origin"].shape)
 
@@ -132,7 +135,7 @@ def loading_bytes(cases: Sequence[Item]) -> int:
 
 @dataclass(frozen=True, slots=True)
 class _Case:
-    """An `Item` that reads one prepared case.
+    """A callable that loads one prepared case as a dictionary of tensors and geometry.
 
     Attributes:
         overlap: two regions that share a voxel although the job uses softmax.

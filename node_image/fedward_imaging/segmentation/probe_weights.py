@@ -12,7 +12,7 @@ BACKBONE = "dinov2-small.safetensors"
 
 
 def find_backbone(model: Path | None = None) -> Path:
-    """Return the backbone's file: the copy beside a model's weights, or else the published file.
+    """Return the file of the pretrained DINOv2 backbone: its copy beside the weights `model`, or else the original.
 
     Raises:
         RefusedError: neither is available.

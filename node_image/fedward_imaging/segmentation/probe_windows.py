@@ -1,6 +1,7 @@
-"""Choose the windows of each patient on which a DINOv2Probe trains, and compute their features once.
+"""Choose the crops ("windows") of each patient's scans on which a DINOv2Probe trains, and cache their features.
 
-The choice depends on nothing but that patient's own cases, so clipping their gradient still bounds their influence.
+A DINOv2Probe is a linear head on a frozen DINOv2 backbone. The choice depends only on that patient's own cases, so
+clipping the patient's gradient still bounds their influence.
 """
 
 from __future__ import annotations
@@ -32,11 +33,11 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """One sliding window of a picture or slice, as a training example of the linear head.
+    """One crop of a picture or slice, as a training example for the linear head on frozen DINOv2 features.
 
     Attributes:
         read: returns the window's features, and its target (regions, X, Y): outside (0), inside (1) or unknown (2).
-        weight: the number of the patient's windows that it stands for.
+        weight: the number of the patient's crops that this one represents, because only a sample of them is used.
     """
 
     read: Callable[[], tuple[Features, torch.Tensor]]
@@ -49,7 +50,10 @@ class _Place(NamedTuple):
 
 
 class WindowStore:
-    """Keeps the features of windows in the cache. Those for which it has no room are computed for each use."""
+    """Caches the frozen backbone's features of training crops ("windows").
+
+    Features for which the cache has no room are computed again each time they are used.
+    """
 
     def __init__(self, network: DINOv2Probe, plan: Plan, cache: Cache) -> None:
         self._network = network
@@ -59,7 +63,7 @@ class WindowStore:
         self._uncached = 0
 
     def windows_of(self, patients: Sequence[Item]) -> list[list[Window]]:
-        """Choose each patient's training windows, compute their features, and cache these as far as there is room."""
+        """Choose each patient's training crops, compute their features, and cache these while there is room."""
         windows = [[self._keep(*chosen) for chosen in _choose_places(each, self._plan)] for each in patients]
         if self._uncached:
             text = "the cache has no room for the features of %d windows, which slows training; %s"
@@ -90,9 +94,9 @@ class WindowStore:
 
 
 def _choose_places(patient: Item, plan: Plan) -> Iterator[tuple[_Place, float]]:
-    """Yield a stratified sample of a patient's windows, with their weights.
+    """Yield a stratified sample of the crops of a patient's scans, each with the number of crops that it represents.
 
-    Each window belongs to the rarest region that it shows, or to the background, so that no small region is missed.
+    A crop's stratum is the rarest region that it shows, or else the background, so that no small region is missed.
     """
     places = []
     shown: list[list[int]] = []

@@ -16,10 +16,11 @@ Work: TypeAlias = tuple[Callable[[], T], int]
 
 
 def overlapped(work: Iterable[Work[T]], threads: int) -> Iterator[T]:
-    """Yield the results in order. The calling thread takes the next item of `work` while others finish earlier ones.
+    """Run the functions in `work` in background threads, and yield their results in order.
 
-    The cases in progress stay within the memory budget. Without threads, or if a case exceeds the budget by itself,
-    the calling thread finishes it before it takes the next.
+    Each item is a function that scores one case, and that case's number of voxels. The calling thread meanwhile
+    produces the next item. The cases in progress stay within the memory budget. Without threads, or if a case exceeds
+    the budget by itself, the calling thread runs the function before it takes the next item.
     """
     budget = memory_budget()
     running: deque[tuple[Future[T], int]] = deque()

@@ -16,8 +16,9 @@ from fedward_imaging.segmentation.inference import Segmentation
 def with_undrawn_absorbed(found: Segmentation, truth: NDArray[Any], parts: NDArray[np.uint8]) -> Segmentation:
     """Relabel a predicted lesion as the organ around it, at a site that draws the organ but not the lesion.
 
-    Only the prediction decides whether a piece lies within an organ, so an organ that is mistaken for its undrawn
-    neighbour stays an error. `truth` and `parts` are the site's labels, from `label_parts`.
+    A predicted component counts as inside an organ only if the prediction surrounds it with that organ. So an organ
+    that the model mistakes for a neighbour which the site does not draw still counts as an error. `truth` and `parts`
+    are the site's labels, from `label_parts`.
     """
     undrawn = np.flatnonzero((parts == UNKNOWN).all(axis=0)).tolist()
     if not (undrawn and found.is_exclusive):
@@ -39,7 +40,7 @@ def with_undrawn_absorbed(found: Segmentation, truth: NDArray[Any], parts: NDArr
 
 
 def _surrounding_value(piece: NDArray[np.bool_], predicted: NDArray[Any]) -> int:
-    """Return the value of more than half of the voxels that touch a piece, or else that of the background."""
+    """Return the predicted label that more than half of the voxels around the mask `piece` have; 0 if there is none."""
     counts = np.bincount(predicted[ndimage.binary_dilation(piece) & ~piece], minlength=1)
     return int(counts.argmax()) if 2 * counts.max() > counts.sum() else 0
 

@@ -68,7 +68,7 @@ def _alternatives(masks: _Maps) -> Iterator[tuple[str, _Maps]]:
 
 
 def _strength(values: NDArray[Any]) -> NDArray[np.float64]:
-    """Return the magnitude of the gradient on the grid, from 0 to 255."""
+    """Downsample an image to a fixed coarse grid, and return its gradient magnitude, scaled to the range 0 to 255."""
     grid = _PICTURE_GRID if values.shape[2] == 1 else _VOLUME_GRID
     counts = [cells * _SAMPLES_IN_CELL if cells > 1 else 1 for cells in grid]
     places = [

@@ -11,7 +11,10 @@ _MMAP_THRESHOLD = -3
 
 
 def reuse_freed_memory() -> None:
-    """Let each step reuse the memory of the last; mapping and filling new pages takes a quarter of a small step."""
+    """Make glibc keep freed memory for the next training step, and stop PyTorch from filling new tensors.
+
+    Mapping and filling new pages would otherwise take a quarter of the time of a small step.
+    """
     torch.utils.deterministic.fill_uninitialized_memory = False  # type: ignore[attr-defined]
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:  # glibc

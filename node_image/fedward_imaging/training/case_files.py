@@ -57,7 +57,10 @@ def write_arrays(file: IO[bytes], start: int, arrays: Arrays) -> tuple[Places, i
 
 
 def map_arrays(file: IO[bytes], start: int, length: int, places: Places) -> Arrays:
-    """Map arrays for one use: a crop reads only its own pages, and they leave the process with the arrays."""
+    """Memory-map the arrays that are stored in a file from the offset `start`, and return them by name.
+
+    Cutting a crop from them reads only the pages that it touches. The pages are released together with the arrays.
+    """
     pages = mmap.mmap(file.fileno(), length, access=mmap.ACCESS_COPY, offset=start)
     return {name: np.ndarray(shape, dtype, pages, offset) for name, (shape, dtype, offset) in places.items()}
 

@@ -77,7 +77,7 @@ def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization)
 
 
 def _misses_window(values: NDArray[np.float32], window: Normalization) -> bool:
-    """Return whether a window would show a scan as nearly uniform."""
+    """Return whether a scan would be nearly uniform after normalisation with the intensity window `window`."""
     lowest = values.min()
     is_measured = values > lowest
     is_shown = is_measured & (values >= window.lower) & (values <= window.upper)

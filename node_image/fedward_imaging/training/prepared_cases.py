@@ -69,9 +69,9 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
 
 
 def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int) -> bool:
-    """Return whether a case is known to fail its check, so that it will never be prepared.
+    """Return whether a case is unusable, for example unlabelled or unreadable, so that it will never be prepared.
 
-    The case is read to find out only if that takes at most `room` bytes.
+    Its files are read to find out only if that takes at most `room` bytes of memory.
     """
     if folder.has_masks and not case.is_labelled:
         return True
@@ -80,15 +80,17 @@ def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int)
 
 
 class PreparedCases(Generic[T]):
-    """Checks cases, and takes those that an earlier process has prepared from the cache.
+    """Checks a data set's cases and prepares them for training, reusing those that an earlier process has cached.
 
     Args:
         plan: the job.
-        cache_folder: as for `Cache`, or a cache whose room is shared with other arrays.
+        cache_folder: the folder for a new `Cache`, or an existing cache whose space is shared with other arrays.
         footprint: estimates the memory that a case takes.
         prepare: makes the arrays of a case.
-        wrap: makes what is kept of a case, from its reader and its arrays. It must not hold on to the arrays.
-        folders: the number of folders that will be checked. Only a baseline has several.
+        wrap: builds the object that is returned for a case, from its reader and its arrays. It must not hold on to the
+            arrays.
+        folders: the number of folders that will be checked. There are several only when a baseline model trains on the
+            data of all sites.
     """
 
     def __init__(
@@ -116,7 +118,9 @@ class PreparedCases(Generic[T]):
             _log.warning("the cache has no room for %d cases, which slows training; %s", count, self._cache.remedy())
 
     def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
-        """Check and prepare the cases of a folder. The last call deletes the cached cases that no folder uses.
+        """Check the cases of a data set, prepare them for training, and return the result for each.
+
+        Once the last of the expected data sets is reached, cached cases that none of them uses are deleted.
 
         Raises:
             RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is prepared.
@@ -157,7 +161,10 @@ class PreparedCases(Generic[T]):
             return self._prepare(folder, read_case(folder, case, self._channels))
 
     def _keys_of(self, folder: Folder, cases: Sequence[Case]) -> list[str]:
-        """Return each case's cache key, a digest of all that it depends on; "" if it cannot outlast the process."""
+        """Return each case's cache key, which is a digest of everything that the prepared case depends on.
+
+        The keys are empty if the cache does not survive a restart, or if the job runs the researcher's own code.
+        """
         # A researcher's own code may load several times or in several processes, which would delete each other's files.
         if not (self._cache.is_lasting and self._plan.model.is_built_in):
             return [""] * len(cases)

@@ -52,7 +52,10 @@ class _Copy:
         self._arrived = stream.record_event()
 
     def finish(self) -> list[torch.Tensor]:
-        """Return the tensors. What the device computes from now on waits for them; this process does not."""
+        """Return the tensors on the device, after making the current CUDA stream wait until they are copied.
+
+        The calling Python code does not block.
+        """
         if self._arrived is not None:
             computing = torch.cuda.current_stream(self._device)
             computing.wait_event(self._arrived)
@@ -63,5 +66,8 @@ class _Copy:
 
 @cache
 def _second_stream(device: torch.device) -> torch.cuda.Stream:
-    """Return the same stream in every round, because torch keeps freed memory for the stream that had it."""
+    """Return the CUDA stream that copies batches to a device.
+
+    It is created only once, because PyTorch reserves freed memory for the stream that allocated it.
+    """
     return torch.cuda.Stream(device)  # type: ignore[no-untyped-call]

@@ -59,9 +59,10 @@ class Deliveries:
         self._writers: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def deliver(self, token: JobToken, plan: Plan, finish: pb.Finish, context: AttendContext) -> None:
-        """Receive the model, and only then pass `Finish` on: the trainer's stream keeps the aggregator from ending.
+        """Download and store a completed job's model, and only then forward the hub's `Finish` message to the trainer.
 
-        The transfer goes on if this call is cancelled. A failed delivery does not fail the job.
+        Until then the trainer stays connected, which keeps the aggregator running. The download goes on if this call is
+        cancelled. A failed download does not fail the job.
         """
         key = token.plan_digest
         if key not in self._running:
@@ -76,7 +77,10 @@ class Deliveries:
         await context.write(pb.HubMessage(finish=pb.Finish(model=finish.model, kept_files=receiving.result())))
 
     async def _receive(self, token: JobToken, plan: Plan, finish: pb.Finish) -> list[str]:
-        """Store the model, and return the files that the trainer may add."""
+        """Download and store a completed job's model; return the names of the files that the trainer may store with it.
+
+        The list is empty if the site keeps no models, or if storing raises an error.
+        """
         keep = DEFAULT_KEEP if token.keep_models is None else token.keep_models
         if not keep or not finish.model.nbytes:
             return []
@@ -144,7 +148,10 @@ class Deliveries:
         await self._audit.write("model_missed", token, digest=model.sha256, reason=refused.reason)
 
     async def _fetch(self, token: JobToken, model: KeptFile, draft: Path) -> None:
-        """Download the model to `draft`, and resume broken transfers until `PATIENCE_S` pass without progress."""
+        """Download a model to the temporary file `draft`, resuming after a broken connection.
+
+        It gives up once the hub has been unreachable for `PATIENCE_S` seconds without any progress.
+        """
         failures = 0
         gives_up_at = 0.0
         while (offset := _nbytes(draft)) < model.nbytes:

@@ -71,7 +71,10 @@ _LOCK_TIMEOUT_S = 30.0
 
 
 class Note(StrEnum):
-    """The names of values that are stored inside the ledger's file, so that a backup always restores them with it."""
+    """The keys of further values that the gateway stores in the ledger's file, beside the privacy losses.
+
+    They are stored there so that a backup always restores them together with the ledger.
+    """
 
     CHAIN = "chain"
     OPERATOR_KEY = "operator key"
@@ -81,7 +84,10 @@ class Note(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SentUpdate:
-    """An update that the audit log records. `loss` is the patients' (ε, δ) that the trainer reported."""
+    """An update that has left the site, as the audit log records it.
+
+    `loss` is the (ε, δ) for one patient that the trainer reported with it.
+    """
 
     dataset: str
     job: str
@@ -94,7 +100,10 @@ class SentUpdate:
 
 @dataclass(frozen=True, slots=True)
 class SentScores:
-    """Noisy scores that the audit log records. `loss` is the (ε, δ) of all scores of the plan."""
+    """A set of noisy scores that has left the site, as the audit log records it.
+
+    `loss` is the (ε, δ) of all the scores of that plan together.
+    """
 
     dataset: str
     job: str
@@ -106,7 +115,10 @@ class SentScores:
 
 @dataclass(frozen=True, slots=True)
 class _Group:
-    """Data sets with the same patients. A release is recorded for `dataset`, and also counts for `others`."""
+    """Data sets that have the same patients, and therefore share their privacy loss.
+
+    A new loss is recorded under the name `dataset`. The losses recorded under `others` are added to its total.
+    """
 
     dataset: str
     others: Sequence[str] = ()
@@ -144,16 +156,16 @@ class Ledger:
                 connection.execute(f"PRAGMA user_version = {_SCHEMA_VERSION}")
 
     def charge(self, dataset: str, release: str, cost: Cost | None, budget: Budget | None) -> float | None:
-        """Record a release before it leaves; it is on disk when this returns.
+        """Record the privacy cost of an update before it leaves the site. The record is on disk when this returns.
 
         Args:
             dataset: the data set's name in the site's policy.
-            release: identifies the release; the same one is charged once.
+            release: identifies the update. Recording the same one again adds nothing.
             cost: None if no filter gives a guarantee.
             budget: the data set's budget, if it has one.
 
         Returns:
-            The ε of all the data set's releases, as for `spent`.
+            The ε of all the data set's updates together; None if one of them had no guarantee.
 
         Raises:
             RefusedError: BUDGET_SPENT, and nothing is written; FILTER_FAILED or STORAGE_FULL.
@@ -164,9 +176,9 @@ class Ledger:
     def charge_reported(
         self, dataset: str, update: tuple[str, int, str], epsilon: float, delta: float, budget: PatientBudget | None
     ) -> float:
-        """Record the privacy loss of a patient in a job so far, as the trainer reports it, before an update leaves.
+        """Record a job's (ε, δ) so far for one patient, as the trainer reports it, before an update leaves the site.
 
-        A trainer that lost its state repeats a round with other noise. Such a second version is charged in addition.
+        A trainer that has lost its state repeats a round with other noise. The loss of such a second update is added.
 
         Args:
             dataset: the data set's name in the site's policy. The costs of `charge` are counted separately.
@@ -176,7 +188,7 @@ class Ledger:
             budget: the data set's budget, if it has one.
 
         Returns:
-            The ε of all jobs.
+            A patient's ε over all jobs on the data set.
 
         Raises:
             RefusedError: as for `charge`.
@@ -193,9 +205,10 @@ class Ledger:
         cost: Cost | None,
         loss: tuple[float, float],
     ) -> tuple[float | None, float]:
-        """Record an update's privacy loss before it leaves, against both the budget for updates and that for patients.
+        """Record an update's privacy loss before it leaves the site, and check it against the data set's two budgets.
 
-        This does `charge` and `charge_reported` in one transaction: if one budget refuses the update, neither is spent.
+        One budget limits the ε from the gateway's filters (see `charge`), and the other the ε for one patient that
+        trainers report (see `charge_reported`). If one budget refuses the update, neither is spent.
 
         Args:
             token: names job, data set and budgets.
@@ -216,17 +229,20 @@ class Ledger:
     def charge_scores(
         self, token: JobToken, noise: NoisyScores, model: str, drawn: bytes, *, is_test: bool
     ) -> bytes | None:
-        """Record noisy scores before they leave. A job's first scores are charged the ε of all its evaluations.
+        """Record a set of noisy scores before it leaves the site, and return the scores that may be sent.
+
+        The ε of all the job's evaluations is spent at once, with its first scores.
 
         Args:
             token: names job, data set and budget.
             noise: the job's guarantee.
             model: digest of the evaluated model.
-            drawn: the scores with new noise.
+            drawn: the serialised scores, with newly drawn noise.
             is_test: whether they are of the test patients.
 
         Returns:
-            What may leave: the scores that were recorded first for this model. None if the guarantee covers no more.
+            The scores that were recorded first for this model, so that a repetition reveals nothing new. None if the
+            job has already sent as many evaluations as its guarantee covers.
 
         Raises:
             RefusedError: as for `charge`.
@@ -255,7 +271,7 @@ class Ledger:
                 _insert_release(connection, each.dataset, release, each.cost)
 
     def rename(self, dataset: str, successor: str) -> None:
-        """Add all that a data set has spent to another name."""
+        """Add the privacy loss that is recorded for `dataset` to its new name, `successor`."""
         names = (dataset, successor)
         with self._transaction() as connection:
             connection.execute("UPDATE OR IGNORE release SET dataset = ?2 WHERE dataset = ?1", names)
@@ -280,12 +296,18 @@ class Ledger:
                 connection.execute("INSERT OR REPLACE INTO notes VALUES (?, ?)", (name, json.dumps(value)))
 
     def spent(self, dataset: str, delta: float = DEFAULT_DELTA, same_patients: Sequence[str] = ()) -> float | None:
-        """Return the ε of all the data set's releases together; None if one of them had no guarantee."""
+        """Return the total ε of a data set's updates from the gateway's filters; None if one had no guarantee.
+
+        The updates of the data sets in `same_patients` count too.
+        """
         with self._transaction() as connection:
             return _spent(connection, _Group(dataset, same_patients), delta)
 
     def reported(self, dataset: str, same_patients: Sequence[str] = ()) -> float:
-        """Return a patient's ε over all jobs, from noisy scores and trainers' reports; 0 if there are neither."""
+        """Return the ε that all jobs on a data set have cost one patient; 0 if nothing is recorded.
+
+        It comes from the noisy scores that were sent, and from the losses that trainers reported for their training.
+        """
         with self._transaction() as connection:
             return _reported(connection, _Group(dataset, same_patients))[0]
 
@@ -300,7 +322,7 @@ class Ledger:
             return _has_unbounded_updates(connection, _Group(dataset, same_patients))
 
     def datasets(self) -> list[str]:
-        """Return the data sets of which something was released."""
+        """Return the names of the data sets for which the ledger has any update or noisy scores."""
         query = "SELECT dataset FROM release UNION SELECT dataset FROM scores ORDER BY dataset"
         with self._transaction() as connection:
             return [name for (name,) in connection.execute(query)]
@@ -325,7 +347,7 @@ class Ledger:
             return {digest for (digest,) in connection.execute(query, (token.dataset, token.job.uid, round_number))}
 
     def count_releases(self) -> int:
-        """Return the number of charges, which never falls unless the file is replaced."""
+        """Return the number of updates in the ledger. It never decreases, unless the ledger's file is replaced."""
         with self._transaction() as connection:
             return int(connection.execute("SELECT count(*) FROM release").fetchone()[0])
 
@@ -350,7 +372,7 @@ class Ledger:
 
 
 def _select(connection: sqlite3.Connection, query: str, group: _Group) -> Iterator[Any]:
-    """Yield the rows of a query for one data set after the other."""
+    """Run an SQL query once for each data set in `group`, with its name as the parameter, and yield all rows."""
     for dataset in sorted({group.dataset, *group.others}):
         yield from connection.execute(query, (dataset,))
 
@@ -360,7 +382,7 @@ def _release_id(job: str, attempt: int, round_number: int, digest: str, released
 
 
 def _insert_release(connection: sqlite3.Connection, dataset: str, release: str, cost: Cost | None) -> bool:
-    """Add a release, and return whether it is new."""
+    """Insert the privacy cost of an update that is sent to the hub; return False if it was already recorded."""
     parts = cost or Cost()
     row = (dataset, release, cost is not None, parts.pure, parts.gaussian)
     return connection.execute("INSERT OR IGNORE INTO release VALUES (?, ?, ?, ?, ?)", row).rowcount == 1
@@ -369,7 +391,7 @@ def _insert_release(connection: sqlite3.Connection, dataset: str, release: str, 
 def _insert_reported(
     connection: sqlite3.Connection, dataset: str, update: tuple[str, int, str], epsilon: float, delta: float
 ) -> bool:
-    """Add a trainer's report, and return whether it is new."""
+    """Insert the (ε, δ) that a trainer reported with an update; return False if it was already recorded."""
     # A round that is trained again gets the next version: the number of updates already recorded for it.
     insertion = connection.execute(
         "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*) AS version, ?5, ?6 FROM reported "

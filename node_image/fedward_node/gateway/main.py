@@ -123,7 +123,7 @@ async def _sweep(gateway: Gateway) -> None:
 
 
 async def _record(pending: PendingRecords, audit: GuardedLog) -> None:
-    """Keep the audit log open if it may be, and write the records of other processes to it."""
+    """Periodically check whether the audit log is usable, and append the records that other processes have queued."""
     throttle, closures = LogThrottle(), LogThrottle()
     while True:
         await asyncio.to_thread(audit.refresh)

@@ -180,8 +180,9 @@ class Metrics:
             _show(self._budget, token.dataset, unit, budget.epsilon if budget else None)
 
     def show_spent(self, dataset: str, epsilon: float | None, patient_epsilon: float | None) -> None:
-        """Export the ε that a data set has spent for whole updates (`epsilon`) and for single patients.
+        """Set the Prometheus gauges for the ε that a data set has spent.
 
+        `epsilon` comes from the gateway's filters and protects whole updates; `patient_epsilon` protects one patient.
         None means that an update was sent without that kind of guarantee, so the loss has no bound.
         """
         for unit, spent in (("update", epsilon), ("patient", patient_epsilon)):
@@ -189,7 +190,10 @@ class Metrics:
             self._unbounded.labels(dataset, unit).set(spent is None)
 
     def watch_ledger(self, show: Callable[[], None]) -> None:
-        """Call `show` before each scrape. If it raises a RefusedError, no privacy loss is shown."""
+        """Register `show`, which updates the privacy-loss gauges from the ledger, to be called before each scrape.
+
+        If it raises a RefusedError, those gauges are cleared.
+        """
 
         def show_or_clear() -> None:
             try:
@@ -254,12 +258,12 @@ class JobMetrics:
 
     @contextmanager
     def relayed(self) -> Iterator[None]:
-        """Count a stream as connected to the hub during the `with` block."""
+        """Count one trainer's gRPC stream as connected through to the hub during the `with` block."""
         with self._relayed.track_inprogress():
             yield
 
     def show_progress(self, progress: pb.Progress) -> None:
-        """Update the trainer's metrics from a progress report that `egress` has accepted."""
+        """Update the trainer's Prometheus metrics from a progress report that the gateway has already validated."""
         metrics, key = self._metrics, self._key
         if progress.round:  # 0 while the trainer waits
             metrics.round.labels(*key).set(progress.round)
@@ -292,7 +296,11 @@ class JobMetrics:
                 gauge.remove_by_labels(dict(zip(JOB, key, strict=True)))
 
     def _count_time(self, stage: str, data_wait_ratio: float) -> None:
-        """Add the time since the last report to its stage. Trainers report a new stage at once, and with heartbeats."""
+        """Add the time since the trainer's previous progress report to the counter of the stage that it was in then.
+
+        The share of training time that was spent waiting for data counts as the stage "load". Trainers report as soon
+        as their stage changes, and with each heartbeat.
+        """
         now = self._metrics.now()
         before, since = self._last_stage or (stage, now)
         self._last_stage = (stage, now)
@@ -303,7 +311,10 @@ class JobMetrics:
         self._metrics.stage_seconds.labels(*self._key, before).inc(seconds)
 
     def show_evaluation(self, metrics: Mapping[str, pb.MeanMetric]) -> None:
-        """Export the means of an outgoing evaluation, for the first `most_metrics` names that the job has used."""
+        """Publish the mean scores of an evaluation that is sent to the hub as Prometheus gauges.
+
+        To limit the number of series, only the first `most_metrics` metric names that the job has used get one.
+        """
         if not metrics:
             return
         means = {name: mean.sum / mean.count for name, mean in metrics.items() if mean.count}

@@ -62,7 +62,9 @@ class Policies:
         return {name: others for name, others in later.items() if others}
 
     def check(self, token: JobToken) -> None:
-        """Refuse a job under a budget whose data set may have spent it under another name.
+        """Refuse a job if its data set may be a renamed one whose spent privacy budget has not been carried over.
+
+        A job whose data set is not in the recorded policy yet is refused too.
 
         Raises:
             RefusedError: AUDIT_FAILED, after which a trainer tries again.
@@ -75,7 +77,10 @@ class Policies:
                 raise RefusedError(Reason.AUDIT_FAILED, explain_removal(name, others))
 
     def remember(self, names: Iterable[str]) -> None:
-        """Register data sets that a lost ledger had as added before all current ones, which may be their new names."""
+        """Record data set names that only a lost ledger knew, as if they had been added before all current data sets.
+
+        Any current data set is then treated as possibly being one of them under a new name.
+        """
         self._ledger.set_note(Note.DATASETS, dict.fromkeys(names, 0) | self._order())
 
     def settle(self, name: str, successor: str | None) -> None:

@@ -21,20 +21,20 @@ _SPARE_VERSIONS = 10
 
 
 def most_updates(plan: Plan) -> int:
-    """Return the number of different updates that can leave, whatever hub and trainer repeat."""
+    """Return the most distinct updates that a gateway sends for a plan, even if rounds are repeated."""
     if shared_noise.settings_of(plan):  # a second version of a round is refused
         return plan.rounds.count
     return _most_versions(plan)
 
 
 def most_validations(plan: Plan) -> int:
-    """Return the number of models whose validation can leave, whatever hub and trainer repeat."""
+    """Return the most models for which a gateway sends validation scores under a plan, even if rounds are repeated."""
     noise = noisy_scores(plan)
     return noise.validations if noise else _FACTOR_AFTER_RESTART * planned_validations(plan)
 
 
 def planned_validations(plan: Plan) -> int:
-    """Return the number of models that a site validates: the first, one every so many rounds, and the last."""
+    """Return the number of models that each site validates if the job runs as planned."""
     return plan.validations
 
 
@@ -49,9 +49,10 @@ class Quota:
         self._folder = state / "quota"
 
     def take_update(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> bool:
-        """Count an update, and return whether it may leave.
+        """Count an update against the plan's quota, and return whether it may still be sent to the hub.
 
-        The same round and model can give many updates: a hub that goes back a round makes the trainer draw new noise.
+        Different updates for the same round and model are limited too, because a hub that repeats a round could make
+        the trainer draw new noise again and again.
         """
         trained, version = (f"{header.round} {digest.hex()}" for digest in (header.model_digest, header.digest))
         if not self._take(token, "updates", trained, _allowed(token, plan.rounds.count)):
@@ -59,7 +60,7 @@ class Quota:
         return self._take(token, "versions", version, _most_versions(plan))
 
     def take_validation(self, token: JobToken, plan: Plan, model_digest: bytes) -> bool:
-        """Count the validation of a model, and return whether its scores may leave."""
+        """Count a model's validation against the plan's quota, and return whether its scores may be sent to the hub."""
         return self._take(token, "validations", f"0 {model_digest.hex()}", _allowed(token, planned_validations(plan)))
 
     def take_crash_place(self, token: JobToken) -> bool:

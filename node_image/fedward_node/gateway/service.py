@@ -109,7 +109,10 @@ class Gateway:
         self._outages: defaultdict[str, LogThrottle] = defaultdict(LogThrottle)
 
     def handler(self) -> grpc.GenericRpcHandler:
-        """Return the handler to register. Models are relayed as bytes, which the generated handler cannot do."""
+        """Return the gRPC handler with all methods of this service, to be added to a server.
+
+        It replaces the handler that protoc generates, which cannot pass on a model's chunks as raw bytes.
+        """
         return grpc.method_handlers_generic_handler(
             _SERVICE,
             {
@@ -197,7 +200,11 @@ class Gateway:
                     call.cancel()
 
     async def submit_update(self, _: object, context: SubmitContext) -> None:
-        """Send a trainer's update to the hub. A refused update gets a reply, and a refused call a gRPC error status."""
+        """Handle the gRPC call with which a trainer submits an update, and forward the update to the hub.
+
+        If the update is refused, the reply says why. If the call itself is refused, for example for an invalid token,
+        it ends with a gRPC error status.
+        """
         async with self._authorized(context, "SubmitUpdate") as token:
             plan = self._plans.get(token)
             async with self._transfers[token.job.uid], self._aggregators.connect(token) as channel:
@@ -229,7 +236,7 @@ class Gateway:
         return pb.KeepFileReply()
 
     async def record(self, signed: pb.SignedEvent, context: AnyContext) -> pb.KeepFileReply:
-        """Write an event of the site's operator to the audit log."""
+        """Verify an event that the site's operator has signed, such as a change of policy, and record it."""
         try:
             event = SiteEvent.verify(signed, self._operator_key)
             if event.event == "retention":

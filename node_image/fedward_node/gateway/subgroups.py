@@ -32,16 +32,19 @@ _log = logging.getLogger(__name__)
 
 
 class ExactSubgroups:
-    """Adds exact subgroup scores to a test, unless different ones were already sent for the same plan.
+    """Adds noise-free scores by subgroup to the test results that a site sends to the hub.
 
-    If one patient's subgroup was corrected in between, the difference of two versions would reveal that patient.
+    They are left out if different ones were already sent for the same plan. If one patient's subgroup had been
+    corrected in between, the difference between the two versions would reveal that patient.
     """
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "subgroups"
 
     def add(self, leaving: pb.Evaluation, cases: pb.SingleCases, allowance: Allowance, plan: Plan) -> None:
-        """Add the subgroups to a test whose other scores are ready to leave.
+        """Compute the scores by subgroup from the scores of single `cases`, and add them to `leaving`.
+
+        `leaving` holds the site's test results that are about to be sent to the hub.
 
         Raises:
             RefusedError: BAD_METRICS.
@@ -107,9 +110,9 @@ def _of_metric(
 def _of_classes(
     cases: Cases, groups: Sequence[Subgroup], names: Sequence[str], min_cases: int
 ) -> Iterator[SubgroupSums]:
-    """Yield the releasable subgroups' results for the classes `names` of one target.
+    """Yield the results by subgroup for the classes `names` of one target, for the subgroups that may be sent.
 
-    A group leaves for all these classes or for none, because the others would reveal a withheld class.
+    A subgroup is sent for all these classes or for none, because the others would reveal a withheld class.
     """
     labels = {name: cases.column(cases.message.labels, name) for name in names}
     totals = [own == label for own in labels.values() for label in (1, 0)]
@@ -164,12 +167,12 @@ def _releasable(
 
 
 def _may_isolate(membership: Floats, min_cases: int) -> bool:
-    """Return whether a linear combination of the released sums might describe fewer than `min_cases` patients.
+    """Return whether a linear combination of the sums that a site sends might describe fewer than `min_cases` patients.
 
-    The patients are dealt into disjoint sets, each of whose rows span all rows. A combination of the sums that cancels
-    for all patients of one set cancels for everyone. Any other therefore includes a patient of each set. With one
-    column, the number of sets is the size of the smallest group or of the rest. With several, the test errs only
-    towards withholding.
+    The test tries to divide the patients into `min_cases` disjoint sets, such that the rows of `membership` in each set
+    span all its rows. A combination that cancels for every patient of one such set cancels for everyone, so any other
+    combination includes a patient from each set. With a single sum the test is exact. With several it may return True
+    needlessly, but never returns False wrongly.
 
     Args:
         membership: (patients, sums); a patient's weight in a sum.

@@ -1,6 +1,7 @@
-"""Updates are filtered, charged, recorded and sent, in this order.
+"""Send trainers' updates from the gateway to the hub.
 
-Without filters and secure aggregation an update is relayed while it arrives.
+An update is first filtered. Then its privacy loss is recorded in the ledger, it is recorded in the audit log, and only
+then is it sent. Without filters and secure aggregation, it is forwarded while it arrives from the trainer.
 """
 
 from __future__ import annotations
@@ -66,11 +67,11 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Submission:
-    """An update that a trainer has announced.
+    """An update whose header a trainer has sent to the gateway, with everything needed to process it.
 
     Attributes:
-        header: the update's header, as `egress` has rebuilt it.
-        loss: the patients' (ε, δ) that the trainer reports.
+        header: the update's header, as the gateway has checked and rebuilt it.
+        loss: the (ε, δ) for one patient that the trainer reports.
         context: the trainer's call, from which the update's chunks are read.
         channel: the channel to the aggregator.
         withheld: the filters that the gateway adds itself, before those of job and policy.
@@ -185,7 +186,10 @@ class Submissions:
         return ()
 
     def _apply_quota(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> None:
-        """Refuse an update beyond the planned number, and drop the scores of a validation beyond the planned number."""
+        """Refuse an update if the site has already sent as many as the plan allows.
+
+        If only the allowed number of validations is exceeded, the scores are removed from `header` instead.
+        """
         # The ε of shared noise holds for the plan's rounds, each with one version.
         is_unplanned = shared_noise.settings_of(plan) is not None and not 1 <= header.round <= plan.rounds.count
         if is_unplanned or not self._quota.take_update(token, plan, header):
@@ -215,7 +219,11 @@ class Submissions:
         return await self._submit_once(submission, self._description(submission, "masked"))
 
     async def _submit_once(self, submission: _Submission, description: Path) -> pb.UpdateReply:
-        """Send the filtered update that the file `description` describes; filter it first unless it is stored."""
+        """Filter an update and send it to the hub, reusing the results of an earlier try.
+
+        `description` is the JSON file that describes the filtered update. A stored update is not filtered again, and
+        one that the hub has acknowledged is not sent again.
+        """
         receipt = description.with_suffix(".receipt")
         if receipt.exists():
             return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))
@@ -243,9 +251,9 @@ class Submissions:
         return await asyncio.shield(self._filter(submission, raw, layout, description, mask))
 
     async def _check_first_version(self, token: JobToken, header: pb.UpdateHeader) -> None:
-        """Refuse a second, different update for a round with shared noise.
+        """Refuse a second, different update for the same round, in a job whose sites each add a share of the noise.
 
-        Two sums would average the noise out, also for sites that are charged once.
+        From two sums for one round, the hub could average out the noise, also that of the sites which sent only once.
         """
         sent = await asyncio.to_thread(self._ledger.updates_of, token, header.round)
         if sent - {header.digest.hex()}:
@@ -256,7 +264,7 @@ class Submissions:
     async def _send(
         self, submission: _Submission, release: Release, chunks: Callable[[Compression, int], AsyncGenerator[bytes]]
     ) -> pb.UpdateReply:
-        """Charge and record an update, then send it."""
+        """Record an update in the ledger and the audit log, send it to the hub, and return the hub's reply."""
         token, plan, header = submission.token, submission.plan, submission.header
         await self._charge_and_record(submission, release)
         metrics = self._metrics.of(token.job)
@@ -279,7 +287,10 @@ class Submissions:
             call.cancel()
 
     async def _charge_and_record(self, submission: _Submission, release: Release) -> None:
-        """Charge the ledger, make the header describe the release, and write the audit record."""
+        """Record an update's privacy loss in the ledger, and write its audit record.
+
+        The submission's header is also changed to describe the filtered update, `release`, instead of the trainer's.
+        """
         token, header, loss = submission.token, submission.header, submission.loss
         spent, reported = await asyncio.to_thread(
             self._ledger.charge_update, token, header.round, header.digest.hex(), release.digest, release.cost, loss
@@ -333,7 +344,10 @@ class Submissions:
         rmtree(self._job_folder(job), ignore_errors=True)
 
     def sweep(self, jobs: Collection[str]) -> None:
-        """Delete the filtered updates of all jobs except `jobs`. Filtering again would give the same bytes."""
+        """Delete the stored filtered updates of all jobs except `jobs`.
+
+        Nothing is lost, because filtering an update again gives the same bytes.
+        """
         kept = {self._job_folder(job) for job in jobs}
         for folder in self._folder.iterdir():
             if folder not in kept:
@@ -342,7 +356,7 @@ class Submissions:
         self._relayed = {job: update for job, update in self._relayed.items() if job in jobs}
 
     def _relayed_update(self, header: pb.UpdateHeader) -> IncomingUpdate:
-        """Return the job's interrupted update if the header announces it again, otherwise a new one."""
+        """Return the state of the job's interrupted upload if `header` is of the same update, or else a new state."""
         job = header.job.uid
         if job not in self._relayed or not self._relayed[job].matches(header):
             self._relayed[job] = IncomingUpdate(header)
@@ -357,7 +371,10 @@ class Submissions:
         return self._job_folder(token.job.uid) / f"{token.attempt}-{submission.header.round}-{name}.json"
 
     def _release_key(self, submission: _Submission) -> bytes:
-        """Return the key for an update's noise: the same only for the same update, filters and encoding."""
+        """Derive the secret key that seeds the noise which the filters add to an update.
+
+        The key is the same only if the same update is submitted again with the same filters and encoding.
+        """
         token, header = submission.token, submission.header
         settings = json.dumps([rule.model_dump(mode="json") for rule in submission.filters], sort_keys=True)
         return derive_key(
@@ -365,7 +382,7 @@ class Submissions:
         )
 
     async def _layout(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> Layout:
-        """Return the layout of the job's models, fetched once from the header of the round's global model.
+        """Return the names and shapes of the model's tensors, which are fetched from the hub once for each attempt.
 
         Raises:
             RefusedError: TOO_LARGE, the update has more bytes than any of this model.
@@ -445,7 +462,8 @@ class Submissions:
 def _noise_facts(plan: Plan) -> dict[str, float]:
     """Return the audit fields of a job in which each site adds a share of the privacy noise; empty for other jobs.
 
-    They are the number of sites that are assumed to collude, and the job's ε from this site's noise alone.
+    The fields are the number of sites that are assumed to collude with the hub, and the ε that would hold if only this
+    site's noise were added.
     """
     shared = shared_noise.settings_of(plan)
     if shared is None:
@@ -470,7 +488,11 @@ def _read_release(description: Path) -> Release | None:
 
 
 def _find_stored(description: Path) -> Release | None:
-    """Return the description of a filtered update whose file is undamaged, or which the aggregator has acknowledged."""
+    """Read the JSON file `description`, which describes a filtered update from an earlier try to send it.
+
+    Return None if the update must be filtered again, because the description is missing, or because the update's file
+    is missing or damaged and the aggregator has not acknowledged it.
+    """
     if release := _read_release(description):
         with suppress(FileNotFoundError):
             if digest_file(_update_file(description, release)).digest.hex() == release.digest:

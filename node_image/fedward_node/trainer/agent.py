@@ -272,7 +272,10 @@ class Agent:
             await asyncio.sleep(backoff.after(failures))
 
     async def _wait_for_other_sites(self) -> None:
-        """Wait as long as the round may close without this site. The hub's next instruction cancels the wait."""
+        """Sleep until the round's deadline has passed, if the other sites can reach the quorum without this one.
+
+        The hub's next instruction cancels the sleep.
+        """
         rounds = self._plan.rounds
         if rounds.quorum < len(self._plan.training_sites):
             await asyncio.sleep(rounds.deadline_s + rounds.grace_s + _CLOSING_S)
@@ -347,7 +350,7 @@ class Agent:
         return header
 
     def _is_rewritten(self) -> bool:
-        """Return whether the gateway filters or masks updates."""
+        """Return whether the gateway changes this trainer's updates, by privacy filters or for secure aggregation."""
         return bool(self._plan.privacy.filters) or self._session.welcome.filtered or self._plan.aggregation.is_secure
 
     def _update_format(self) -> UpdateFormat:

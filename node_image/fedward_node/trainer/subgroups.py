@@ -1,4 +1,7 @@
-"""Add the data that the gateway needs to score a test's subgroups. It names no case and no patient."""
+"""Add each test case's subgroups to a trainer's test results, so that the gateway can compute scores by subgroup.
+
+The added data contain no names of cases or patients.
+"""
 
 from __future__ import annotations
 

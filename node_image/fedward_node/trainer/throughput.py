@@ -41,7 +41,10 @@ class Throughput:
         self._recent.append(_Step(self._clock(), cases, data_wait, amp_scale))
 
     def read(self, stage: str) -> pb.Throughput:
-        """Return the number of processed cases and, in the stage "train", the recent rate and wait for data."""
+        """Return the total number of processed cases, and while `stage` is "train" also the recent speed.
+
+        The speed consists of the cases per second and the share of time spent waiting for data.
+        """
         now = self._clock()
         while self._recent and (stage != "train" or now - self._recent[0].ended > WINDOW_S):
             self._recent.popleft()

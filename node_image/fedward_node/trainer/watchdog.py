@@ -52,13 +52,13 @@ class Watchdog:
             self._completed.add(self._kind)
 
     def limit_s(self) -> float | None:
-        """Return how long the program may be silent from now on; None if there is no limit."""
+        """Return how many seconds the program may now go without a progress report; None if there is no limit."""
         if not self._is_between_steps and self._kind not in self._completed:
             return None
         return max(self._least_s, _TIMES_USUAL * self._longest_s)
 
     def alarm(self) -> None:
-        """Record that the limit was exceeded."""
+        """Record that the program was silent for too long, and quadruple the limit in case it was not hanging."""
         self._least_s = 4 * (self.limit_s() or self._least_s)
 
     def _measure(self) -> None:

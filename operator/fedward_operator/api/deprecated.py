@@ -144,7 +144,7 @@ def _objects_at(value: Any, path: tuple[str, ...]) -> Iterator[dict[str, Any]]:
 
 
 def add_to_policy_schema(spec: dict[str, Any]) -> None:
-    """Add the old names and values to the structural schema of a SitePolicy's spec."""
+    """Add the deprecated names and values of renamed fields to the CRD schema of a SitePolicy's spec, in place."""
     for field in _RENAMED:
         parent = spec
         for name in field.parents:

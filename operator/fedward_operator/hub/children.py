@@ -20,7 +20,7 @@ Manifest = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """A FederatedJob that owns other objects.
+    """The identity of a FederatedJob as the owner of the Kubernetes objects that the operator creates for it.
 
     Attributes:
         uid: the job's original uid, as in its plan and in labels.

@@ -1,4 +1,4 @@
-"""What is known about a FederatedJob, and what can be decided about it."""
+"""The input and the output of reconciling a FederatedJob: its observed state, and the decision what to do."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ ENDED = (Stage.COMPLETED, Stage.FAILED)
 
 @dataclass(frozen=True, slots=True)
 class Tracker:
-    """The Job that logs a FederatedJob to MLflow once it has ended.
+    """The state of the Kubernetes Job that logs a FederatedJob's results to MLflow after it has ended.
 
     Attributes:
-        offered: whether this hub creates trackers.
+        offered: whether this hub is configured to create such Jobs.
     """
 
     offered: bool = False
@@ -65,7 +65,7 @@ class PlanNotes:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """The state of a job and its objects.
+    """Everything that the hub's operator has observed about a FederatedJob and its Kubernetes objects.
 
     Attributes:
         sites: the sites in the plan; None while there is no plan.
@@ -73,8 +73,8 @@ class Observed:
         aggregator, pods: the aggregator's Job of the current attempt, and its pods.
         not_created: why Kubernetes could not create the aggregator's pod.
         progress: the job's status as the aggregator reports it.
-        refused: why the last write failed.
-        new_notes: the notes about a new plan, until the status has them.
+        refused: why the operator's last write to the API server failed.
+        new_notes: the automatic choices and the warnings of a new plan, until they are in the job's status.
     """
 
     spec: FederatedJobSpec
@@ -112,14 +112,14 @@ class Observed:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What to do with a job.
+    """What the hub's operator has decided to do with a FederatedJob in one reconciliation.
 
     Attributes:
         attempt: rises each time the job starts from its checkpoint.
         why: what keeps the job from running, or how it ended.
         stops_trainers: suspend the trainers that have not ended with the job.
         expired: delete the job.
-        again_s: when to decide again if nothing changes before.
+        again_s: the seconds after which to reconcile again, if nothing changes before.
     """
 
     stage: Stage

@@ -48,12 +48,12 @@ from fedward_protocol.plan.evaluation import training_sites
 
 @dataclass(frozen=True, slots=True)
 class PlanReference:
-    """A job's plan, which is kept in a ConfigMap.
+    """The sites and the digest of a job's plan, which is stored in a ConfigMap.
 
     Attributes:
         text: the plan as JSON; None if it was not read.
         lost: why the ConfigMap cannot be read or restored.
-        notes: what the job's status should show about the plan; None once it does.
+        notes: the automatic choices and the warnings to write to the job's status; None once they are written.
     """
 
     sites: tuple[str, ...]
@@ -64,7 +64,7 @@ class PlanReference:
 
 
 def recorded_plan(status: Mapping[str, Any]) -> PlanReference:
-    """Return what the status of a planned job says about its plan."""
+    """Return the sites and the digest of a job's plan, as the job's status records them."""
     return PlanReference(tuple(site["name"] for site in status.get("sites") or ()), status["planDigest"])
 
 
@@ -155,7 +155,7 @@ class Planner:
         return None
 
     async def _make(self, owner: Owner, spec: FederatedJobSpec) -> Mapping[str, str] | Problem:
-        """Return the files of a new plan's ConfigMap."""
+        """Make a job's plan, and return the files for its ConfigMap, or the problem that prevents the plan."""
         weights = self._initial_weights(owner, spec)
         if isinstance(weights, Problem):
             return weights

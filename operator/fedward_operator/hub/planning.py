@@ -314,7 +314,11 @@ def _model(spec: FederatedJobSpec, code: Mapping[str, str], weights: str | None)
 
 
 def evaluation_of(spec: FederatedJobSpec) -> Evaluation:
-    """Return the job's evaluation, with a built-in task's default metric and a well-known metric's direction."""
+    """Return the job's `evaluation` section with `metric` and `direction` filled in.
+
+    The metric defaults to that of the built-in task. The direction, to maximise or minimise, is inferred for well-known
+    metrics.
+    """
     task = spec.built_in_task
     default = task.default_metric if task else ""
     # A program's "val/dice" arrives as val_dice.

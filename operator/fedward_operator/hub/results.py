@@ -34,7 +34,7 @@ class _Selection(NamedTuple):
 
 
 class Results:
-    """The results of the jobs in one scrape."""
+    """Produces the Prometheus samples for the jobs' scores and privacy losses during one scrape."""
 
     def __init__(self, caches: HubCaches) -> None:
         self._caches = caches
@@ -92,7 +92,10 @@ def _selection_of(job: Mapping[str, Any]) -> _Selection | None:
 
 @lru_cache(_CACHED_SPECS)
 def _read_selection(text: str, task: str | None) -> _Selection | None:
-    """Read how a job selects its best model from its spec's JSON. Uncached, a scrape of many jobs takes seconds."""
+    """Parse a job's spec from JSON, and return the settings that select its best model; None if it is invalid.
+
+    The result is cached, because a scrape of many jobs would otherwise take seconds.
+    """
     try:
         spec = with_inherited_task(FederatedJobSpec.model_validate(json.loads(text)), task)
     except ValidationError:

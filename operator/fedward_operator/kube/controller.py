@@ -84,7 +84,10 @@ class WorkQueue(Generic[K]):
             self.add(key)
 
     def retry(self, key: K, seconds: float) -> None:
-        """Put back a key that failed; at once if it was added meanwhile."""
+        """Queue a key again after `seconds`, because its reconciliation has failed.
+
+        If the key was added again while it was being processed, it is queued at once.
+        """
         self._processing.discard(key)
         if self._added_again.pop(key, None) is None:
             self.add_after(key, seconds)
@@ -93,7 +96,7 @@ class WorkQueue(Generic[K]):
 
 
 class Controller(Generic[K]):
-    """Reconciles one kind."""
+    """Reconciles the Kubernetes objects of one kind, with several workers that take their keys from a work queue."""
 
     def __init__(
         self,
@@ -104,7 +107,7 @@ class Controller(Generic[K]):
         timed: Callable[[str, float], None] = lambda *_: None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """After each reconciliation, `count(kind, result)` and `timed(kind, seconds)` are called."""
+        """Create a controller that calls `count(kind, result)` and `timed(kind, seconds)` after each reconciliation."""
         self.kind, self.queue = kind, WorkQueue[K](clock)
         self._count, self._workers = count, workers
         self._timed = timed
@@ -185,7 +188,11 @@ class Manager:
         kopf_watches: bool = False,
         is_optional: bool = False,
     ) -> Informer:
-        """Keep a cache current; controllers start once all caches are filled, except optional ones that are refused."""
+        """Start an informer that keeps `cache` up to date with the objects of a kind, and return it.
+
+        Controllers start only once all caches are filled. With `is_optional`, they also start if the API server refuses
+        this watch.
+        """
         # Kopf may miss deletions while the API server is away, so its kinds are listed now and then.
         resync_s = 60.0 if kopf_watches else None
         informer = Informer(
@@ -211,7 +218,7 @@ class Manager:
         *,
         after: Sequence[asyncio.Event] = (),
     ) -> None:
-        """Run a controller once all caches are filled and the events are set."""
+        """Run a controller in the background, as soon as all caches are filled and all events in `after` are set."""
 
         async def run() -> None:
             for event in (*(informer.synced for informer in self._informers), *after):

@@ -1,7 +1,7 @@
-"""Admission of jobs at a hospital.
+"""Decide whether a hospital's policy lets a job run: it is admitted, pending or rejected.
 
-To add a rule: add its field to `api/policy.py`, and yield `Rejected` (or `Pending`) in one of the functions below.
-The code below applies each field of `Limits`, and compares it with the field of that name in a job's `Resources`.
+To add a rule, add its field to `api/policy.py`, and yield `Rejected` or `Pending` in one of the functions below. A new
+field of the policy's `Limits` needs no rule: it is compared with the field of the same name in the job's `Resources`.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ class Rejected:
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """The job cannot run yet; `seconds` until that may change, None if a person has to act."""
+    """The decision that a job cannot run yet.
+
+    `seconds` is the time until that may change, or None if a person has to act.
+    """
 
     reason: str
     message: str
@@ -196,7 +199,7 @@ def _covers(allowed: Toleration, requested: Toleration) -> bool:
 
 
 def _quantities(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[tuple[str, str | None, str | None]]:
-    """Yield the name, the job's request and the policy's limit of each resource in `Limits`."""
+    """Yield the name, the job's request and the policy's limit for each resource that a policy can limit."""
     for name, limit in policy.limits:
         yield name.replace("_", "-"), getattr(job.resources, name, None), limit
 

@@ -45,7 +45,7 @@ class NetworkPolicyView:
 
     @property
     def reference(self) -> str:
-        """The text with which a hospital accepts the policy as it is now."""
+        """The text NAME@DIGEST that a hospital lists to accept this NetworkPolicy with its current rules."""
         return f"{self.name}@{self.digest}"
 
 
@@ -96,7 +96,7 @@ class Isolation:
 
     Attributes:
         gateway: host and port at which trainers reach the gateway.
-        accepted: references of the policies that the hospital accepts.
+        accepted: the NetworkPolicies that the hospital accepts although they allow more traffic, each as NAME@DIGEST.
         pod_template: the chart's settings for all pods.
     """
 
@@ -152,7 +152,10 @@ def gateway_rule(gateway: str) -> dict[str, Any]:
 
 
 def view_network_policy(item: Object) -> NetworkPolicyView:
-    """Reduce a NetworkPolicy as the API server returns it, which always sets `policyTypes`."""
+    """Extract the name, selector and rules of a NetworkPolicy, and compute their digest.
+
+    `item` must come from the API server, which always sets `policyTypes`.
+    """
     spec = item["spec"]
     selector = spec.get("podSelector") or {}
     rules = {way: spec.get(way) or [] for way in _DIRECTIONS if way.capitalize() in spec["policyTypes"]}

@@ -170,7 +170,10 @@ class Membership:
         return file.read_text().strip() if file.exists() else ""
 
     def _report(self, error: Exception | None) -> None:
-        """Update the condition, and log each new problem once."""
+        """Update the SitePolicy's condition Connected after a call to the hub, and log it if it has changed.
+
+        `error` is the call's error, or None if it succeeded.
+        """
         reason, message = reasons.CONNECTED, self._token_warning
         if error is not None:
             reason, message = _explain(error), str(error)
@@ -246,7 +249,7 @@ class Membership:
         return self._announced not in ("", self._trusted)
 
     async def _end_invitation(self) -> None:
-        """Delete the invitation's account, so that a copy of the invitation is worthless."""
+        """Delete the ServiceAccount at the hub whose token invited this site, so that nobody can reuse the token."""
         if not (invitation := self._invitation()):
             return
         try:
@@ -308,7 +311,11 @@ class Membership:
             await asyncio.sleep(RETRY_S)
 
     async def send_heartbeats(self, offer: Callable[[], dict[str, Any]], statistics: Callable[[], str] = str) -> None:
-        """Renew the site's Lease at the hub, with what `offer` and `statistics` return."""
+        """Send heartbeats for ever, by renewing the site's Lease at the hub.
+
+        Each carries the site's version, GPUs and data sets from `offer`, and the data sets' statistics from
+        `statistics`.
+        """
         while True:
             try:
                 async with asyncio.timeout(HEARTBEAT_S):  # a connection may break without an error

@@ -1,4 +1,7 @@
-"""What a policy shares about its datasets. Its status and the heartbeat are both made from `shared_of`."""
+"""Decide what a site tells the hub about its data sets, within the limits of its policy.
+
+The SitePolicy's status and the heartbeat both use `shared_of`, so they show the same.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,11 @@ def hold_statistics(
 
 
 def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:
-    """Return what the hub may receive of an inspection that ran under the current policy."""
+    """Return the part of a data set's inspection result that the policy lets the hub see; None if it is not shared.
+
+    Depending on `share` and `minCases`, that is the name, also the number of cases, or also statistics and warnings.
+    The inspection must have run under the current policy.
+    """
     min_cases = dataset.min_cases(min_cases)
     if dataset.share == "none":
         return None
@@ -78,13 +85,13 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
 def within_terms(
     policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset], now: datetime
 ) -> dict[str, SharedDataset]:
-    """Reduce the datasets whose last day has passed to their names."""
+    """Return `shared` with only the name left of each data set whose last day of use in the policy has passed."""
     ended = {dataset.name for dataset in policy.datasets if dataset.has_ended(now)} if policy else set()
     return {name: SharedDataset(name=name) if name in ended else each for name, each in shared.items()}
 
 
 def published(policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset]) -> str:
-    """Return the heartbeat's annotation for the datasets with `share: statistics`."""
+    """Return the statistics and warnings of the data sets with `share: statistics`, as JSON for the heartbeat."""
     document = {}
     for dataset in policy.datasets if policy else ():
         if dataset.share == "statistics":

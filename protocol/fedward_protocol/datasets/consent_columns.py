@@ -75,7 +75,10 @@ def _top(rows: Sequence[Row]) -> list[Row]:
 
 
 def _rank_as_header(row: Row) -> tuple[int, ...]:
-    """Return the sort key for finding a header: a row that names patients or cases, then an early and wide one."""
+    """Return a sort key that is highest for the row that is most likely a table's header.
+
+    A row with a column name for patients or cases ranks first, then an earlier row, then one with more cells.
+    """
     line, cells = row
     has_names = any(name_index.has_role(cell, role) for cell in cells for role in _ROLES)
     return has_names, -line, len(cells)

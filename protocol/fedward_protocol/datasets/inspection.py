@@ -82,12 +82,12 @@ class Inspection(BaseModel):
     obstacle: Obstacle | None = None
 
     def write(self) -> str:
-        """Return the inspection as JSON of at most `LONGEST_REPORT` bytes."""
+        """Return the counts as JSON, which is short enough for one Kubernetes termination message."""
         return self.model_dump_json(exclude_none=True)
 
     @classmethod
     def read(cls, text: str) -> Inspection | None:
-        """Read a report; None where the text is anything else."""
+        """Parse the JSON that `write` returns; None if the text is anything else."""
         try:
             return cls.model_validate_json(text)
         except ValueError:
@@ -122,9 +122,10 @@ class Report:
 
     Attributes:
         patients: the number of patients with usable cases.
-        small_groups: the codes of the warnings and problems for which the affected patients, or the unaffected ones,
-            are fewer than the policy's minCases.
-        opt_outs: how the opt-outs fit the cases; None from a trainer image before 0.4.
+        small_groups: the codes of the warnings and problems that affect fewer patients than the policy's `minCases`, or
+            that leave fewer than that unaffected.
+        opt_outs: how many lines of the opt-out lists match the data set's patients; None from a trainer image before
+            0.4.
     """
 
     inspection: Inspection
@@ -135,7 +136,10 @@ class Report:
     opt_outs: OptOutCheck | None = None
 
     def parts(self) -> list[str]:
-        """Return the report as at most `REPORT_PARTS` termination messages, without statistics that do not fit."""
+        """Serialise the report, and cut the text into pieces that each fit a Kubernetes termination message.
+
+        The statistics are left out if the text would need more than `REPORT_PARTS` pieces.
+        """
         text = f"{self.inspection.write()}\n{json.dumps(dict(self.warnings))}\n"
         packed = pack_statistics(self.statistics) if self.statistics else ""
         # Last, because operators of 0.2 read three lines.

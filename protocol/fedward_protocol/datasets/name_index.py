@@ -22,7 +22,10 @@ ROUNDED = re.compile(r"\d([.,]\d+)?E\+\d+")
 
 
 def has_role(name: str, role: re.Pattern[str]) -> bool:
-    """Return whether a column's name stands for a role: "Patient-ID" and "patient_id" both name the patient."""
+    """Return whether a column's name matches the pattern `role`, ignoring case and punctuation.
+
+    For example, "Patient-ID" and "patient_id" both match the pattern for patient columns.
+    """
     return role.fullmatch(re.sub(r"[\W_]+", "", class_name(name))) is not None
 
 
@@ -46,7 +49,9 @@ class Named:
 
 
 class NameIndex:
-    """Finds the cases that a cell means: by name, by a file with or without its folders and ending, or by a folder.
+    """Finds the cases that a cell of a table, or a line of an opt-out list, refers to.
+
+    The text may be a case's name, one of its files with or without folders and ending, or a folder.
 
     Args:
         cases: the cases to search. Every result is a set of positions among them.

@@ -37,7 +37,7 @@ _HEADER = TypeAdapter(dict[str, _Entry | dict[str, str]])
 
 
 def has_encoding(path: Path, encoding: Encoding) -> bool:
-    """Return whether a file is an update in the first release's format for `encoding`, which is one of `ENCODINGS`."""
+    """Return whether a file is an update that Fedward's first release wrote in `encoding`: bf16, int8 or sparse."""
     beginning = f'{{"__metadata__":{{"fedward.encoding":"{encoding}"'.encode()
     with path.open("rb") as file:
         file.seek(8)

@@ -30,7 +30,10 @@ class Cause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
-    """A mean over patients, and its standard error. The number of patients does not leave the site."""
+    """A mean over patients and its standard error, as a part of a site's label check.
+
+    Only these two are sent to the hub; the number of `patients` stays at the site.
+    """
 
     mean: float
     error: float

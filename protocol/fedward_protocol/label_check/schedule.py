@@ -55,9 +55,9 @@ def _in_own_rounds(plan: Plan, usual_rounds: int) -> int:
 
 
 def _validated_by(plan: Plan, latest: int) -> int:
-    """Return the last round up to `latest` whose trained model is validated, or the first such round if there is none.
+    """Return the last round up to `latest` after which the model is validated, or else the first such round.
 
-    A job with noise for privacy always gets its final round.
+    For a job that adds privacy noise, the result is always its final round.
     """
     if is_private(plan):  # noise slows the learning, and no early result could leave
         return plan.rounds.count

@@ -1,4 +1,4 @@
-"""The plan's `aggregation`."""
+"""The plan's `aggregation` section: the rules by which the hub combines the sites' updates into the next model."""
 
 from __future__ import annotations
 

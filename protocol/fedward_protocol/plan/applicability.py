@@ -19,13 +19,14 @@ Sections = Mapping[str, BaseModel]
 
 
 class AppliesTo:
-    """Names the tasks that use a field, as an entry of its `Annotated`. An unmarked field applies to every job.
+    """A marker in the `Annotated[...]` type of a job's field that names the built-in tasks which use the field.
 
-    A job of another built-in task is refused if it sets the field. A field whose default is not None is always set,
-    so it is only left out of what is shown. Training programs are free to read any field.
+    A field without the marker applies to every job. A job of another built-in task is refused if it sets the field. If
+    the field's default is not None, it is only hidden when such a job is shown. The researcher's own training programs
+    may read any field.
 
     Args:
-        tasks: the built-in tasks that use the field; none stands for all.
+        tasks: the built-in tasks that use the field; if none is given, all use it.
         bundles: False if a MONAI bundle has a setting of its own, so that the field has no effect.
     """
 
@@ -104,6 +105,6 @@ def _marked_fields(sections: Sections) -> Iterator[_Marked]:
 
 
 def _mark_of(info: FieldInfo) -> AppliesTo | None:
-    """Find the mark in `Annotated[X, ...]`, or in `Annotated[X, ...] | None`."""
+    """Return the `AppliesTo` in a field's type `Annotated[X, ...]` or `Annotated[X, ...] | None`, if it has one."""
     of_choices = [entry for choice in get_args(info.annotation) for entry in getattr(choice, "__metadata__", ())]
     return next((entry for entry in (*info.metadata, *of_choices) if isinstance(entry, AppliesTo)), None)

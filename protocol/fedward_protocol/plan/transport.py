@@ -1,4 +1,4 @@
-"""The plan's `transport`."""
+"""The plan's `transport` section: how updates are encoded and sent."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ def of_regions(measure: str, plan: Plan) -> list[str]:
 def revealing_metrics(
     counts: Mapping[str, int], withheld: Collection[str], without_count: Collection[str], keep: str
 ) -> set[str]:
-    """Return the further metrics to withhold, because a withheld number could be computed from them.
+    """Return the metrics that a site must also withhold, because the hub could compute a withheld number from them.
 
     Args:
         counts: the number of cases behind each metric of an evaluation.
@@ -112,8 +112,9 @@ def revealing_metrics(
 
 
 def _second_region(regions: set[str], padded: set[str], counts: Mapping[str, int]) -> str:
-    """Return the per-region metric with the fewest cases, other than the alphabetically first one in `padded`.
+    """Choose a per-region metric to withhold so that the hub cannot compute a hidden number of cases.
 
-    `padded` holds the metrics whose true number of cases must stay hidden.
+    `padded` holds the metrics whose true number of cases must stay hidden. The result is the metric in `regions` with
+    the fewest cases, other than the alphabetically first one in `padded`.
     """
     return min(regions - {min(padded)}, key=lambda name: (counts[name], name))

@@ -30,11 +30,12 @@ RELEASES = {"brats2018": _BRATS_2018, "brats2021": _BRATS_2018, "brats2023": _BR
 
 
 def find_brats(files: Sequence[Path], wanted: str, declared: Labels) -> Folder | None:
-    """Return the cases named as in BraTS, or None.
+    """Return the cases whose files are named as in the BraTS challenge; None if there are none.
 
     Args:
         files: all files of the data set's folder.
-        wanted: `data.format`. A release decides what the labels mean even if the files are named as in another.
+        wanted: the job's `data.format`. If it names a BraTS edition, such as brats2021, that edition defines the label
+            values, even if the files are named as in another one.
         declared: the data set's own labels, which take precedence.
     """
     volumes = [path for path in distinct_images(files) if ending_of(path.name) not in (*PICTURES, *SEGMENTS)]

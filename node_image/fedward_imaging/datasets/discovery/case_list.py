@@ -40,7 +40,7 @@ class CaseList:
     telling_columns: tuple[str, ...] = ()
 
     def as_folder(self, layout: str, root: Path) -> Folder:
-        """Return the data set with these cases, still without labels."""
+        """Return a `Folder`, the description of a data set, with these cases and without label names or values."""
         folder = Folder(
             layout,
             self.cases,
@@ -70,7 +70,7 @@ class Entry:
 
 
 def list_cases(entries: Sequence[Entry], description: Description, source: str) -> CaseList:
-    """Return a case for each entry.
+    """Build the list of a data set's cases from `entries`, each of which holds the files of one case.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if a case has two files for one channel.
@@ -120,7 +120,10 @@ def mask_files(case: Case) -> list[tuple[str, Path]]:
 
 
 def channel_of(text: str, description: Description) -> str:
-    """Return the channel that a part of a path or a cell means, by its name or by its number in dataset.json."""
+    """Return the name of the channel that `text`, a part of a file's path or a table's cell, refers to.
+
+    `text` is either the channel's name, or its number in dataset.json.
+    """
     if text.isdecimal() and text not in description.channels.values():
         return description.channels.get(int(text), text)
     return plain_channel(text) if text else ""

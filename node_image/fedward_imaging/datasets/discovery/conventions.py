@@ -1,4 +1,7 @@
-"""The conventional names of scans and masks, such as images/ and masks/. They outrank what the files hold."""
+"""Recognise scans and masks by conventional file and folder names, such as images/ and masks/.
+
+Such a name takes precedence over a guess from the file's content.
+"""
 
 from __future__ import annotations
 

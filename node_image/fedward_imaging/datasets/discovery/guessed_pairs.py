@@ -41,7 +41,10 @@ _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
 
 @dataclass(frozen=True, slots=True)
 class _Pairing:
-    """Scans and masks, with the positions of the scans that fit each mask."""
+    """One possible assignment of mask files to scans.
+
+    `partners` maps each mask to the indices of the scans that it may belong to.
+    """
 
     channels: tuple[str, ...]
     scans: Sequence[Case]
@@ -58,7 +61,7 @@ class _Pairing:
 
     @property
     def drawn(self) -> dict[int, list[Path]]:
-        """The masks by the position of their scan."""
+        """The mask files of each scan that has any, by the scan's index in `scans`."""
         drawn = defaultdict(list)
         for mask, found in sorted(self.partners.items()):
             for index in found:
@@ -67,10 +70,10 @@ class _Pairing:
 
 
 def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
-    """Return the scans with the masks that are named after them; None if there are none.
+    """Pair scans with masks by their file names, and return the resulting cases; None if no pair is found.
 
     Raises:
-        UndescribedError: another reading fits too, or the scans are of several modalities.
+        UndescribedError: the files can also be paired in another way, or the scans are of several modalities.
     """
     images = without_object_masks(image_files(files))
     pairing = _first_pairing(root, images, description)
@@ -101,7 +104,11 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
 
 
 def _first_pairing(root: Path, images: Sequence[Path], description: Description) -> _Pairing | None:
-    """Return the first unambiguous pairing that covers most files, or else the one with most labelled scans."""
+    """Try several guesses of which images are masks, and return one pairing of masks with scans, or None.
+
+    The first unambiguous pairing that covers most files is taken. Without one, the pairing that gives the most scans a
+    mask is taken.
+    """
     pairings = []
     for every_mask in _possible_masks(root, images):
         for text in _texts(description):
@@ -168,7 +175,10 @@ def _best_pairing(root: Path, scans: Sequence[Path], masks: Sequence[Path], desc
 
 
 def _beside_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
-    """Return the positions of the scans that have a mask, and of the similarly named scans that lack one."""
+    """Return the indices of the scans that have a mask, and of the similarly named scans that lack one.
+
+    `drawn` holds the mask files by the index of their scan.
+    """
     positions = {scan.files[0]: index for index, scan in enumerate(scans)}
     kinds = [[positions[path] for path in kind] for kind in kinds_of(root, list(positions))]
     return {index for kind in kinds if not drawn.keys().isdisjoint(kind) for index in kind}

@@ -27,12 +27,15 @@ _LABEL_WORD = re.compile(r"(?<![a-z])(seg|segment|segmentation|label|labelmap|ma
 
 
 class UnnamedMasksError(RefusedError):
-    """The masks of the cases are not named after organs."""
+    """Raised if mask names cannot serve as label names, because no two cases have a mask of the same name."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Group:
-    """The files of a case, and the folder or file that it is named after."""
+    """The image, 3D Slicer segmentation and mask files of one case.
+
+    `path` is the folder or file after which the case is named.
+    """
 
     path: Path
     images: list[Path]
@@ -41,9 +44,9 @@ class _Group:
 
 
 def find_masks(description: Description, files: Sequence[Path]) -> Folder | None:
-    """Find the cases that have a mask file for each label, or 3D Slicer segments; None if no case has either.
+    """Find the cases that have one mask file per label, or a 3D Slicer segmentation; None if there are none.
 
-    Neighbouring cases without masks are included.
+    The result also has the unlabelled cases that lie beside them.
     """
     groups = _groups(files)
     if not groups:
@@ -87,7 +90,10 @@ def without_previews(images: list[Path]) -> list[Path]:
 
 
 def with_masks(case: Case, paths: Sequence[Path], prefix: str = "") -> Case:
-    """Add mask files to a case, named by their files without `prefix` or the case's name."""
+    """Return `case` with these mask files attached.
+
+    A mask's label is its file name without the ending, and without `prefix` or else the case's name.
+    """
     masks = {_own_name(path, prefix or case.name): Volume(path) for path in without_previews(list(paths))}
     return replace(case, masks=masks)
 
@@ -174,7 +180,10 @@ def is_modality(name: str) -> bool:
 
 
 def _common_channels(groups: list[_Group]) -> tuple[str, ...]:
-    """Return the names of the images that most cases have. A name that only one case has may be a patient's."""
+    """Return the channel names of a data set that declares none: the image names that most cases have.
+
+    A name that only one case has counts only if it is a modality, because it may be a patient's name.
+    """
     # As a channel, a file such as mask_liver, or a copy of a mask, would show the network the answer.
     organs = {label_name(_own_name(path, group.path.name)) for group in groups for path in group.masks}
     names = [name for group in groups for name in _named_images(group)]
@@ -217,7 +226,10 @@ def _segments(case: Case) -> list[tuple[str, int]]:
 
 
 def with_named_labels(folder: Folder, description: Description) -> Folder:
-    """Number the names of the masks and segments in alphabetical order."""
+    """Return the data set with labels made from the names of its mask files and 3D Slicer segments.
+
+    The labels are numbered in alphabetical order.
+    """
     drawn = [(case, name) for case in folder.cases for name in (*case.masks, *dict(_segments(case)))]
     holders = defaultdict(set)
     for case, name in drawn:

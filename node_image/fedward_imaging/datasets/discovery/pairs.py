@@ -39,12 +39,14 @@ _NO_MASK = (
 
 
 def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> Folder | None:
-    """Return the scans with their masks.
+    """Find a data set's scans and pair them with their masks.
 
-    The result is None if dataset.json gives neither patterns nor a table, and no mask is named after a scan.
+    The result is None if dataset.json gives neither path patterns nor a table of cases, and no mask is named after a
+    scan.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if the description cannot be followed, or if two readings fit.
+        RefusedError: DATASET_FORMAT_UNKNOWN if dataset.json does not fit the files, or if they can be paired in two
+            ways.
     """
     if description.scan_paths and not description.mask_paths:
         raise invalid('has a "scanPath" without a "maskPath"', "add one to segment, or name a target to classify")
@@ -94,16 +96,16 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
 
 
 def have_sizes_of_scans(folder: Folder) -> bool:
-    """Return whether the masks of a few cases are as large as their scans."""
+    """Return whether, in a small sample of cases, any mask has the size of its scan, in any order of the axes."""
     drawn = [(case.files[0], case.label.path) for case in folder.cases if case.label]
     contents = [(content_of(scan), content_of(mask)) for scan, mask in evenly(drawn, _FEW_PAIRS)]
     return any(scan and mask and sorted(scan.shape) == sorted(mask.shape) for scan, mask in contents)
 
 
 def _proposed(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
-    """Pair scans and masks without a declaration, by a table that links them or else by their names.
+    """Pair scans and masks if dataset.json does not say how: by a table that lists both, or by their file names.
 
-    The table takes precedence, unless it only repeats pairs that the names give.
+    The table takes precedence, unless it only repeats pairs that the file names give.
     """
     are_chosen = description.mask_names or description.scan_names
     choices = [] if are_chosen else for_tables(linking_tables(root, description, files))
@@ -131,7 +133,10 @@ def _proposed(root: Path, description: Description, files: Sequence[Path]) -> Ca
 
 
 def _refuse_joined_rows(root: Path, found: CaseList, table: OfferedDescription, suggestions: Suggestions) -> None:
-    """Raise `UndescribedError` if an undeclared table joins masks that may be of different labels or observers."""
+    """Refuse a table of cases that gives one scan several masks which may be of different labels or observers.
+
+    This applies to a table that dataset.json does not name. The `UndescribedError` suggests fields for dataset.json.
+    """
     volumes = [volume for case in found.cases for volume in (case.label, *case.masks.values()) if volume]
     if not (found.telling_columns or rivals.joins_masks(root, [(each.path, *each.further) for each in volumes])):
         return

@@ -143,7 +143,10 @@ class Suggestions:
                     yield replace(choice, meaning=as_empty, fields={**choice.fields, "missingMasks": "empty"})
 
     def for_cases(self, meaning: str, cases: Sequence[Case]) -> Iterator[OfferedDescription]:
-        """Yield the patterns that give these cases, if there are any."""
+        """Yield a suggestion of path patterns for dataset.json that would find these cases, if such patterns exist.
+
+        `meaning` explains the suggestion to the user.
+        """
         base = self.description.folder
         if fields := checked_patterns(base, cases, self.files):
             found = described_cases(parse_description(base, fields), self.files)
@@ -154,7 +157,11 @@ class Suggestions:
             yield OfferedDescription(meaning, fields, len(cases), unlabelled, sample)
 
     def _with_patients(self, cases: Sequence[Case]) -> Iterator[tuple[str, Sequence[Case]]]:
-        """Yield the cases with each level of folders that may be the patients, the outer one first."""
+        """Yield the cases once for each folder level that may stand for patients, with those folders as patients.
+
+        The outer level comes first. If there are two, each comes with a phrase such as "if P01 is one patient". Without
+        any such level, the cases are yielded unchanged.
+        """
         base = self.description.folder
         inner = grouping_folders(base, cases)
         level = joining_level(base, cases, [name or "" for name in inner]) if inner else None
@@ -168,9 +175,10 @@ class Suggestions:
             yield "", cases
 
     def _named_after_folders(self, kinds: dict[str, list[Link]]) -> dict[str, list[Link]]:
-        """Shorten the name of each kind of mask to the words of its folder, as 1_haemorrhages_he to haemorrhages.
+        """Shorten the keys of `kinds`, which name groups of masks, to the words that occur in the masks' folders.
 
-        The names stay as they are if the short ones would not be distinct.
+        For example, 1_haemorrhages_he becomes haemorrhages. The keys stay as they are if the short ones would not be
+        distinct.
         """
         plain = {}
         for name, links in kinds.items():
@@ -212,7 +220,10 @@ class Suggestions:
         return [(_scan(scans[found[0]]), other) for other, found in partners.items() if len(found) == 1]
 
     def _by_words(self, scans: Sequence[Path], masks: Sequence[Path]) -> list[Link]:
-        """Link the files whose paths agree in all words that occur among both scans and masks, wherever they stand."""
+        """Pair each mask with the scans whose paths have the same words, in any order.
+
+        Only words that occur both in some scan's path and in some mask's path are compared.
+        """
         words = {path: frozenset(_words(self.description.folder, path)) for path in (*scans, *masks)}
         common = {word for path in scans for word in words[path]} & {word for path in masks for word in words[path]}
         by_words = defaultdict(list)
@@ -279,13 +290,16 @@ def _own_words(base: Path, pairs: Sequence[tuple[Path, Path]]) -> list[Words]:
 
 
 def _with_channel(scan: Case, kind: str) -> Case:
-    """Name a scan's only channel after its kind, if that is a modality."""
+    """Return `scan` with its only channel named `kind`, if that is a modality such as T1; otherwise unchanged."""
     is_named = is_modality(channel_name(kind)) and len(scan.image_files) == 1
     return replace(scan, images={kind: Volume(scan.files[0])}) if is_named else scan
 
 
 def likely_masks(base: Path, images: Sequence[Path]) -> list[Path]:
-    """Return the images that are named like masks or, without any, those that alone look like masks."""
+    """Return the images that are probably masks, judged by their names or, if none is so named, their content.
+
+    The result is empty if all images would be masks.
+    """
     named = [path for path in images if is_named_mask(base, path)]
     masks = named or sorted(chain.from_iterable(mask_kinds(base, images)))
     return masks if len(masks) < len(images) else []

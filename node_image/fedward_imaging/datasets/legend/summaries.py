@@ -77,7 +77,7 @@ def summarise(paths: Sequence[Path], most: int = MOST_FILES) -> dict[Path, Summa
 
 
 def spread(paths: Sequence[Path], count: int) -> Sequence[Path]:
-    """Return at most `count` files, spread over all."""
+    """Return an evenly spaced sample of at most `count` of the paths."""
     return paths[:: math.ceil(len(paths) / count) or 1]
 
 

@@ -34,7 +34,10 @@ _log = logging.getLogger(__name__)
 
 
 def patients_of(names: Sequence[str], pattern: str | None) -> list[str]:
-    """Return each case's patient: the pattern's first group, or the name without a BraTS or BIDS session.
+    """Return the patient for each case name in `names`.
+
+    The patient is the first group of the regular expression `pattern`, or else the name without its BraTS or BIDS
+    session.
 
     Raises:
         RefusedError: MALFORMED if the pattern is no regular expression.
@@ -80,7 +83,7 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
 
 
 def with_patients(folder: Folder, description: Description) -> Folder:
-    """Give each case the patient that the map or the pattern of dataset.json declares for it."""
+    """Return the data set with each case's patient set as dataset.json declares it, by a mapping or a pattern."""
     found = zip(folder.cases + folder.test_cases, declared_patients(folder, description), strict=True)
     cases = tuple(replace(case, patient=patient or case.patient) for case, patient in found)
     return replace(folder, cases=cases[: len(folder.cases)], test_cases=cases[len(folder.cases) :])
@@ -157,7 +160,10 @@ def is_about_folders(notice: Notice) -> bool:
 
 
 def shared_folder_notices(base: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Warn if cases share a patient-like folder but count as different patients. Depths count from `base`."""
+    """Return a warning if cases that count as different patients share a folder that looks like one patient's.
+
+    The warning suggests a "patientFolder" for dataset.json, which is the depth of those folders below `base`.
+    """
     level = joining_level(base, cases, group_cases(cases, None))
     return notice_about(
         [case.name for case in cases] if level else [],

@@ -19,7 +19,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 class _Split(Enum):
-    """Where a case belongs. The values are those of `Case.side`."""
+    """The split that a case is assigned to, if any. The values are those of the attribute `Case.side`."""
 
     TRAINING = TRAINING
     VALIDATION = VALIDATION
@@ -44,11 +44,11 @@ class _Entry:
 
 
 def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str]:
-    """Return for each case "training", "validation", or "" if the data set's own split leaves it out.
+    """Return for each case "training", "validation", or "" if the split that the data set declares omits it.
 
-    Without such a split, patients are ranked by a hash, and the first `data.validationFraction` of them are held out:
-    at least one if there are two or more, never all. The result is the same on every machine, and a new patient moves
-    at most one other across.
+    If the data set declares no split, patients are ranked by a hash, and the first `data.validationFraction` of them
+    are held out for validation: at least one if there are two or more, and never all. The result is the same on every
+    machine, and adding a patient changes the split of at most one other patient.
 
     Raises:
         RefusedError: MALFORMED if the split cannot be followed; guessing another would leak held-out cases.
@@ -76,7 +76,9 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
 
 
 def declared_splits(folder: Folder, data: Data) -> list[str | None]:
-    """Return the split that a data set declares for each case, "" if it leaves one out, or None if a job draws it.
+    """Return the name of the split that the data set declares for each case.
+
+    The entry is "" for a case that is left out, and None for one whose split each job chooses at random.
 
     Raises:
         RefusedError: MALFORMED if the split cannot be followed.
@@ -94,7 +96,10 @@ def declared_splits(folder: Folder, data: Data) -> list[str | None]:
 
 
 def _with_test_patients(folder: Folder, data: Data) -> list[_Entry]:
-    """Return the cases as the data set's own split places them, with the patients of its test scans held out."""
+    """Return each case's patient and declared split, after moving the cases of test patients to the test split.
+
+    A test patient is one who also has a scan among the data set's test cases. Validation cases are not moved.
+    """
     entries = _declared(folder.root, folder.cases, data)
     for index in _of_test_patients(folder, data):
         if entries[index].split is not _Split.VALIDATION:
@@ -103,7 +108,7 @@ def _with_test_patients(folder: Folder, data: Data) -> list[_Entry]:
 
 
 def _of_test_patients(folder: Folder, data: Data) -> list[int]:
-    """Return the positions of the cases whose patient also has a test case."""
+    """Return the indices in `folder.cases` of the cases whose patient also has a case in `folder.test_cases`."""
     names = {case.name for case in folder.cases}
     # A test set that repeats names has its own numbering.
     if any(case.name in names for case in folder.test_cases):
@@ -114,7 +119,10 @@ def _of_test_patients(folder: Folder, data: Data) -> list[int]:
 
 
 def _declared(root: Path | None, cases: Sequence[Case], data: Data) -> list[_Entry]:
-    """Return the cases as the data set's own split places them."""
+    """Return each case's patient, and the split that the data set declares for the case, if any.
+
+    Raise a RefusedError if that puts a patient in both training and validation.
+    """
     if root is not None:
         cases = follow_split_json(root, cases)
     entries = [

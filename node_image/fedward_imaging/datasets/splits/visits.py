@@ -44,7 +44,10 @@ def _are_first_visits(names: Sequence[str]) -> bool:
 
 
 def _code_letters(names: Sequence[str]) -> dict[str, re.Match[str] | None]:
-    """Find the letters that end a patient's code, as in DUA5TR, unlike those that end a visit, as in P01b or P01ED."""
+    """Map each case name to the letters after its number if they are part of the patient's ID, or else to None.
+
+    The TR in DUA5TR is part of an ID. The letters at the end of P01b or P01ED name a visit instead.
+    """
     found = {name: _LETTERS_AFTER_NUMBER.search(name) for name in names}
     stems = defaultdict(set)
     for name, letters in found.items():
@@ -62,14 +65,17 @@ def _code_letters(names: Sequence[str]) -> dict[str, re.Match[str] | None]:
 
 
 def _code_as_number(name: str, letters: re.Match[str] | None) -> str:
-    """Write the letters of a code as digits, so that the rules below treat it like any patient's number."""
+    """Replace the matched `letters` of a case name by digits, so that an ID such as DUA5TR is compared as a number."""
     if letters is None:
         return name
     return name[: letters.start()] + "".join(f"{ord(letter):03}" for letter in letters[0]) + name[letters.end() :]
 
 
 def _share_all_but_last_part(names: list[str]) -> list[str]:
-    """Find names such as smith_1 and smith_2, P01a and P01b, or P02 and P02 (copy)."""
+    """Return the case names that differ only in their last part, and so may be visits of one patient.
+
+    Examples are smith_1 and smith_2, P01a and P01b, or P02 and P02 (copy).
+    """
     stems = {name: _LAST_PART.sub("", name) for name in names}
     last_parts = {name: name[len(stem) :].lstrip("-_. (") for name, stem in stems.items()}
     sizes = Counter(stems.values())

@@ -16,7 +16,10 @@ _SEPARATORS = "|;,"
 
 
 def findings_in(table: Table, column: int) -> list[str]:
-    """Return the findings of a column whose cells list several, the most frequent first; else none."""
+    """Return the distinct findings in a column with cells such as Effusion|Mass, the most frequent first.
+
+    The result is empty if the column's cells are no such lists.
+    """
     cells = Counter(cell for cell in table.values(column) if columns.class_in(cell))
     separator = _separator(list(cells))
     if not separator or columns.is_key(table.columns[column]):

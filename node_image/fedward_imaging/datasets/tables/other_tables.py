@@ -37,7 +37,8 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
     Other tables are not used, because they may serve another purpose.
 
     Returns:
-        The folder with that table and the warnings about others, and the proposals.
+        The data set with that table and with warnings about other tables, and the assignments of cases to patients and
+        splits that the table gives.
     """
     root = folder.root
     assert root is not None
@@ -119,9 +120,10 @@ def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: Re
 
 
 def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
-    """Add a warning if a table that failed with `refused` has a patient or split column that the cases would need.
+    """Return the data set with a warning if an unreadable table would have given the cases' patients or split.
 
-    `names` are the table's column names.
+    `names` are the table's column names, and `refused` says why it cannot be read. There is no warning if the cases
+    already have that information.
     """
 
     def has(role: re.Pattern[str]) -> bool:
@@ -165,7 +167,10 @@ def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
 
 
 def _listed_scans(path: Path, index: RowIndex, length: int) -> set[int]:
-    """Return the scans that the first lines of a text file begin with."""
+    """Return the indices of the scans that a text file lists, one at the start of each line.
+
+    Only the first `length` characters are read.
+    """
     with suppress(OSError), path.open(encoding="utf-8-sig", errors="replace") as file:
         lines = file.read(length).splitlines()
         names = {name for line in lines for name in (line.strip(), re.split(r"[,;\s]", line)[0]) if name}
@@ -196,7 +201,7 @@ def _declared_columns(folder: Folder, reading: Reading, description: Description
 
 
 def _warn(folder: Folder, reading: Reading) -> Folder:
-    """Add warnings that a table's patient or split column is not used.
+    """Return the data set with warnings that the patient or split column of the table in `reading` is not used.
 
     A warning is skipped if the cases already have patients or splits, or if the data set already has that warning.
     """
@@ -224,7 +229,10 @@ def _about(cases: Sequence[Case], code: NoticeCode, message: str, line: str) -> 
 
 
 def _target_notices(table: Table, index: RowIndex, wanted: Wanted) -> tuple[Notice, ...]:
-    """Warn if folders give the classes although a table of the scans may be meant."""
+    """Return a warning if the classes come from folder names, although `table` may have been meant to give them.
+
+    That is suspected if the table lacks a header, or has a column whose name is nearly that of a wanted target.
+    """
     names = list(map(class_name, table.columns))
     near = [difflib.get_close_matches(key, names, cutoff=0.8) for key in map(class_name, wanted) if key not in names]
     if lacks_header(table, index):

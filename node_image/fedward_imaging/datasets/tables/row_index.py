@@ -28,7 +28,7 @@ class RowIndex:
         self._found: dict[tuple[str, bool, bool], frozenset[int]] = {}
 
     def find(self, cell: str, *, is_patient: bool = False, is_loose: bool = False) -> frozenset[int]:
-        """Return the scans that fit a cell.
+        """Return the indices of the scans that a table's cell refers to.
 
         Args:
             cell: the name of a case, file, folder or patient.

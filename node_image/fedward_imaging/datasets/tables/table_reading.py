@@ -24,15 +24,15 @@ from fedward_protocol.datasets.comparison import listed
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """The classes, patients and splits that tables give the scans.
+    """The result of reading a data set's tables: the class, patient and split that they give each scan.
 
     Attributes:
-        cases: the scans in their order, and then the rows that name none.
-        wanted: the targets, with one for each finding instead of a column that lists several.
+        cases: the scans in their order, followed by a case for each row that names no scan.
+        wanted: the targets. A column with cells such as Effusion|Mass is replaced by one target for each finding in it.
         findings: for each target that is such a finding, the name of the column that lists it.
         tables: the tables, with a further column for each finding.
         sources, columns: as in `Folder`.
-        proposals: the patients and the split that the tables give.
+        proposals: the assignments of cases to patients and to splits that the tables give.
     """
 
     cases: list[Case]
@@ -45,7 +45,7 @@ class Reading:
     proposals: Sequence[Proposal] = ()
 
     def record_in(self, folder: Folder) -> Folder:
-        """Add the tables, and what was found about them, to a folder."""
+        """Return the data set `folder` with these tables, their warnings and the use of their columns recorded."""
         return replace(
             folder,
             table=self.tables[0].path,
@@ -58,14 +58,16 @@ class Reading:
 
 
 def has_targets(table: Table, wanted: Wanted) -> bool:
-    """Return whether a table gives any of these targets or, if none is wanted, any at all."""
+    """Return whether a table has classes for any of the `wanted` targets; if none is wanted, for any target."""
     if not wanted:
         return bool(_offered_targets(table))
     return any(columns.has_column(table, target) for target in wanted) or bool(listed_targets(table, wanted))
 
 
 def read_classes(tables: Sequence[Table], index: RowIndex, wanted: Wanted, description: Description) -> Reading:
-    """Give scans the classes of these targets or, if none is wanted, of every column that could be one.
+    """Read each scan's classes for the `wanted` targets from the tables.
+
+    If no target is wanted, every column that could be a target is read.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
@@ -100,7 +102,7 @@ def read_rows(
     description: Description,
     lists: Mapping[str, str] | None = None,
 ) -> Reading:
-    """Give scans their patients, their splits, and the classes of exactly these columns."""
+    """Read each scan's patient and split from the tables, and its classes from the columns that `wanted` names."""
     layouts = [layout_of(table, index, list(wanted), description) for table in tables]
     cases = list(index.scans)
     for table, layout in zip(tables, layouts, strict=True):
@@ -130,7 +132,7 @@ def read_rows(
 
 
 def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
-    """Return the name of the column that lists each target which is a finding in cells such as Effusion|Mass."""
+    """Map each target that is a finding in cells such as Effusion|Mass to the name of the column with those cells."""
     return {name: table.columns[column] for table in tables for name, column in listed_targets(table, wanted).items()}
 
 
@@ -151,7 +153,10 @@ def _is_short_list(table: Table, column: int) -> bool:
 
 
 def _one_for_each_finding(tables: Sequence[Table], wanted: Wanted) -> Wanted:
-    """Replace a target whose column lists findings by one target per finding, unless the job lists its classes."""
+    """Replace each wanted target whose column has cells such as Effusion|Mass by one target for each finding.
+
+    A target for which the job lists the classes is kept as it is.
+    """
     targets: dict[str, tuple[str, Sequence[str]]] = {}
     for target, classes in wanted.items():
         holders = [] if classes else [table for table in tables if columns.has_column(table, target)]
@@ -182,7 +187,10 @@ def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Descrip
 
 
 def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Description) -> tuple[Notice, ...]:
-    """Return the warnings about the first table; the others have its columns."""
+    """Return the warnings about unused columns and unclear cells in the first table of `reading`.
+
+    Further tables are not checked, because they have the same columns.
+    """
     table = reading.tables[0]
     pairs = zip(reading.cases, index.scans, strict=False)
     # The patients that only join the views of a study do not count as given.
@@ -195,7 +203,7 @@ def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Des
 
 
 def _uses(table: Table, layout: Layout, lists: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
-    """Return the columns by what they are read as."""
+    """Return a table's column names grouped by their use, such as "scans", "patients", "classes" or "unused"."""
     uses: dict[str, list[str]] = defaultdict(list)
     roles = {"scans": layout.case, "patients": layout.patient, "split": layout.split}
     for role, column in roles.items():

@@ -23,11 +23,11 @@ _MOST_TABLES = 32
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """The tables that may give the labels.
+    """The tables in a data set's folder that may hold the classes of its scans.
 
     Attributes:
-        are_chosen: whether dataset.json or their file name selects the tables, so that they are used whatever they
-            hold.
+        are_chosen: whether dataset.json or their file name selects the tables, in which case they are used whatever
+            their content.
         faults: the errors of unreadable tables that have a scan column.
     """
 
@@ -79,8 +79,9 @@ def table_split(root: Path, path: Path) -> str | None:
 
 
 def one_reading(root: Path, tables: Sequence[Table], targets: Sequence[str], description: Description) -> list[Table]:
-    """Choose which of several tables of labels to read: the only one, or all if each is named after another split.
+    """Choose which of several tables of classes to read.
 
+    All are read if each is named after a different split, as train.csv and test.csv are. Otherwise only one may remain.
     A table with a single class throughout, such as a challenge's submission form, is passed over.
 
     Raises:
@@ -101,7 +102,7 @@ def declared_name(path: Path, description: Description) -> str:
 
 
 def declared_tables(files: Sequence[Path], description: Description, tables: Sequence[str], key: str) -> list[Path]:
-    """Return the tables that a field of dataset.json names."""
+    """Return the paths of the table files that dataset.json lists as `tables` in its field `key`."""
     if not tables:
         return []
     by_name = {declared_name(path, description): path for path in files}

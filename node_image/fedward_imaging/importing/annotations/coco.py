@@ -83,7 +83,7 @@ def read_coco(path: Path) -> list[Picture]:
 
 
 def fill_polygons(polygons: Sequence[ArrayLike], size: Size) -> Patch:
-    """Fill and join polygons. One of fewer than three points has no area."""
+    """Return the union of the filled polygons as a mask. Polygons with fewer than three points are skipped."""
     outlines = [points for polygon in polygons if len(points := checked_points(polygon, size)) > 2]
     if not outlines:
         return Patch(np.zeros((0, 0), bool))

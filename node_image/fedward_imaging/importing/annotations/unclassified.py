@@ -1,4 +1,4 @@
-"""Decide what the objects of an export mean if none of them has a class."""
+"""Choose the labels for the shapes in an annotation tool's export if none of the shapes has a class."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fedward_protocol.datasets.labels import label_name
 
 
 class Objects:
-    """The classes, names and types of all objects of an export."""
+    """Counts the classes and names of all shapes in an annotation tool's export, to decide which are the labels."""
 
     def __init__(self) -> None:
         self._classes: Counter[str] = Counter()
@@ -20,7 +20,7 @@ class Objects:
         self._has_detections = False
 
     def add(self, picture: Picture) -> None:
-        """Count a picture's objects."""
+        """Count the classes and names of a picture's annotated shapes."""
         self._classes.update(shape.label for shape in picture.shapes)
         names = {self._spellings.setdefault(label_name(shape.name), shape.name) for shape in picture.shapes}
         self._pictures_by_name.update(sorted(names))
@@ -28,7 +28,7 @@ class Objects:
 
     @property
     def labels(self) -> Counter[str]:
-        """How often each label is drawn."""
+        """For each label, the number of its shapes; or of its pictures, if the shapes' names serve as labels."""
         return self._pictures_by_name if self._are_names_labels else self._classes
 
     def labelled(self, picture: Picture) -> Picture:

@@ -39,7 +39,10 @@ class Repair:
     swapped: tuple[int, ...] = ()
 
     def move(self, points: Points, shape: Sequence[int]) -> Points:
-        """Return the voxel indices after this correction of the mask, without those that leave the scan."""
+        """Apply this transposition, shift and mirroring to the voxel indices of a mask.
+
+        Voxels that end up outside `shape` are dropped.
+        """
         moved = points[list(self.order)] + np.array(self.shift)[:, None]
         for axis in self.mirrored:
             moved[axis] = shape[axis] - 1 - moved[axis]
@@ -65,14 +68,15 @@ class Trial:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The result for one case. Each array has a value for each region.
+    """The comparison of one case's drawn mask with the model's prediction. Each array has a value for each region.
 
     Attributes:
         drawn: the number of drawn voxels.
         predicted: the number of predicted voxels.
         dice: NaN if the region is neither drawn nor predicted, or if the site does not draw it.
         confidence: the Dice that the model expects of its prediction.
-        trials: the outcome of each repair that is possible for this case.
+        trials: the effect on the Dice of each trial correction of the mask, such as mirroring, that is possible for
+            this case.
         skips_slices: whether the mask has empty slices between drawn ones.
         taken_for: for each drawn region in which the model predicts anything, the region that it predicts there.
     """
@@ -154,9 +158,10 @@ class _Overlaps:
         return table
 
     def dice(self, table: Floats, inside: NDArray[np.bool_] | None = None) -> Floats:
-        """Return each region's Dice from the overlap counts in `table`.
+        """Return each region's Dice, given the numbers of overlapping voxels in `table` (label values, regions).
 
-        `inside` (values, regions) says which drawn label values make up each region; by default they count as drawn.
+        `inside` has the same shape, and says which label values make up each region. Pass it to try another assignment
+        than the data set's own.
         """
         inside = self._inside if inside is None else inside
         total = self._sizes @ inside + self.predicted

@@ -23,7 +23,8 @@ _DIRECTIONS_2D = ("left to right", "top to bottom")
 def region_doubts(found: Comparison) -> Floats:
     """Return how doubtful each region's mask is, from 0 to 1.
 
-    It is the mean of two shortfalls of the Dice with the prediction: below 1, and below the model's confidence.
+    The value is the mean of two differences: 1 minus the Dice of mask and prediction, and the amount by which that Dice
+    is lower than the Dice that the model expected.
     """
     return np.nan_to_num((1 - found.dice + np.maximum(found.confidence - found.dice, 0)) / 2)
 

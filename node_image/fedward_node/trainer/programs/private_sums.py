@@ -17,10 +17,10 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 class PrivateSums:
-    """Adds Gaussian noise, of which each round gets an equal share of the job's budget.
+    """Adds Gaussian noise to a site's sum over patients, spending an equal share of the privacy budget in each round.
 
-    No patient is sampled, so the accounting is exact. The random numbers are secret, because the hub knows the plan's
-    seed. They are new after a crash: a sum that is computed again never left.
+    Every round uses all patients, so the accounting is exact. The noise does not come from the plan's seed, which the
+    hub knows. It is drawn anew after a crash, which is safe because a sum that is computed again was never sent.
     """
 
     def __init__(self, plan: Plan) -> None:
@@ -46,7 +46,7 @@ class PrivateSums:
         return np.asarray((total + deviation * noise) / patients)
 
     def privacy_loss(self, rounds: int) -> dict[str, float]:
-        """Return the ε and δ of so many rounds, as arguments of `task.submit`."""
+        """Return the ε and δ that are spent after `rounds` rounds, as keyword arguments for `task.submit`."""
         return {
             "epsilon": gaussian_epsilon(math.sqrt(rounds) / self.noise_multiplier, self._delta),
             "delta": self._delta,

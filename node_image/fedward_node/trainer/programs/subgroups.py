@@ -1,4 +1,4 @@
-"""Give the test scores of a built-in task their subgroups."""
+"""Attach each test case's subgroups, such as its sex or scanner, to the scores of a built-in task."""
 
 from __future__ import annotations
 

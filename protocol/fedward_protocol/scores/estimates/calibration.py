@@ -25,7 +25,10 @@ _LONGEST_STEP = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Coefficient:
-    """A calibration slope or intercept with Wald's interval, and its estimated error from merged histogram bins."""
+    """A classifier's calibration slope or intercept, with its Wald confidence interval.
+
+    `binning_error` estimates the error that comes from fitting to coarse histograms instead of exact scores.
+    """
 
     estimate: Estimate
     binning_error: float
@@ -61,7 +64,10 @@ def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Co
 
 
 class _Regression:
-    """A logistic regression of the label on the logit. Its last coefficient is the wanted slope or intercept."""
+    """A logistic regression of the true class on the classifier's logit, which measures calibration.
+
+    Its last coefficient is the calibration slope if `is_slope`, and otherwise the calibration intercept.
+    """
 
     def __init__(self, *, is_slope: bool) -> None:
         self._is_slope = is_slope
@@ -86,7 +92,11 @@ class _Regression:
         return False
 
     def largest_shift(self, cell: Cell, label: int) -> float:
-        """Return how far, to first order, the coefficient moves if a cell's cases lie as unevenly as possible."""
+        """Estimate, to first order, how much the exact scores in one histogram cell could change the last coefficient.
+
+        The fit assumes that the cell's cases are spread evenly. This is compared with extreme distributions that have
+        the same mean and variance.
+        """
         if cell.cases * cell.squares == cell.sum**2:
             return 0.0
 
@@ -98,7 +108,7 @@ class _Regression:
         return max(abs(influence(bins) - assumed) for bins in _extremes(cell))
 
     def _predict(self, bins: Floats) -> tuple[Floats, Floats]:
-        """Return the inputs (bins, coefficients) and the fitted probabilities."""
+        """Return the design matrix (bins, coefficients), and the fitted probability for each histogram bin."""
         logits = logit_at(bins)
         inputs = np.column_stack([np.ones(len(bins)), logits])[:, : len(self.coefficients)]
         fitted = inputs @ self.coefficients + (0 if self._is_slope else logits)
@@ -106,9 +116,10 @@ class _Regression:
 
 
 def _extremes(cell: Cell) -> Iterator[Floats]:
-    """Yield three extreme distributions of bin numbers that have a histogram cell's mean and variance.
+    """Yield three extreme ways in which the cases of a histogram cell could be spread over its bins.
 
-    They have one case far above the rest, one case far below the rest, and two equal halves.
+    All have the cell's mean and variance. The first has one case far above the rest, the second one case far below the
+    rest, and the third two equal halves.
     """
     mean = cell.sum / cell.cases
     deviation = math.sqrt(cell.cases * cell.squares - cell.sum**2) / cell.cases

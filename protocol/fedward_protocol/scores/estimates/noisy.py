@@ -1,7 +1,8 @@
-"""Scores, thresholds and 95 % intervals from `noisy_sums`. Each patient counts once.
+"""Estimate scores, thresholds and 95 % intervals from sums to which sites have added privacy noise.
 
-Every score is a ratio of noisy numbers. Its interval holds the true values from which the measured one is at most `Z`
-standard deviations away, where the variance is that of sampling plus that of the noise (Fieller, 1954).
+Each patient counts once. Every score is a ratio of two noisy numbers. Its interval holds the true values from which the
+measured one is at most 1.96 standard deviations away, where the variance is that of sampling plus that of the noise
+(Fieller, 1954).
 """
 
 from __future__ import annotations
@@ -100,7 +101,10 @@ def pooled(sites: Iterable[NoisySummary]) -> NoisySummary:
 
 
 def mean_score(sums: NoisySums) -> NoisyScore | None:
-    """Return the mean of a score from 0 to 1; None if its patients are too few for the noise."""
+    """Estimate the mean of a score that runs from 0 to 1, such as Dice, from its noisy sums over patients.
+
+    Return None if there are so few patients that the noise would dominate.
+    """
     patients = sums.values[0] / COUNT_WEIGHT
     if not _are_enough(patients, sums.deviation):
         return None
@@ -198,7 +202,10 @@ def _best_threshold(sums: NoisySums) -> float | None:
 
 
 def _falling_shares(group: Floats) -> Floats:
-    """Return the share of a group above each threshold, made non-increasing by isotonic regression."""
+    """Return the share of the positive, or of the negative, patients whose score is above each threshold.
+
+    `group` holds their noisy sums. Noise could make the shares rise, so isotonic regression makes them non-increasing.
+    """
     shares = _ABOVE @ group / (_COUNT @ group)
     fitted = np.full(len(shares), np.inf)
     for start in range(len(shares)):

@@ -1,7 +1,8 @@
-"""AUC, ROC curve, sensitivity and specificity of all sites' cases together, from the sites' histograms.
+"""AUC, ROC curve, sensitivity and specificity of all sites' cases together, from the sites' histograms of scores.
 
 The AUC is the share of pairs of a positive and a negative case in which the positive scores higher. Pairs within a site
-are known exactly. For pairs across sites, a cell's cases are spread evenly over a range with their mean and variance.
+are known exactly. Pairs across sites are estimated from the histograms' cells. A cell merges neighbouring bins, and its
+cases are assumed to be spread evenly over a range that has their mean and variance.
 """
 
 from __future__ import annotations
@@ -80,12 +81,15 @@ def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
 
 
 def binning_error(sites: Sequence[Histogram]) -> float:
-    """Estimate how far the pooled AUC can be from that of the exact scores, at 95 %."""
+    """Return a 95 % bound on how far the AUC from the sites' histograms lies from the AUC of the exact scores."""
     return Z * math.sqrt(_Pool(sites).binning_variance()) if _has_both_labels(sites) else 0.0
 
 
 def share_correct(groups: Sequence[Group]) -> Estimate | None:
-    """Return the sensitivity of the sites' positive groups, or the specificity of their negative groups."""
+    """Return the share of correctly classified cases over all sites, with its interval; None without cases.
+
+    This is the sensitivity if `groups` are the histograms of the positive cases, and the specificity for the negative.
+    """
     cases = sum(group.cases for group in groups)
     if not cases:
         return None
@@ -145,7 +149,7 @@ def auc_difference(
 
 
 class _Side:
-    """The positive or the negative cases of all sites, spread over the bins."""
+    """The score histograms of either the positive or the negative cases, for each site and summed over the sites."""
 
     def __init__(self, groups: Sequence[Group]) -> None:
         self.groups = groups
@@ -186,7 +190,7 @@ class _Pool:
         return variance
 
     def binning_variance(self) -> float:
-        """Return the AUC's variance if cases lay at random within their cells, and within their bins."""
+        """Return the variance that the pooled AUC has because histograms hide the exact order of cases across sites."""
         if len(self.sites) == 1:
             return 0.0
         variance = 0.0
@@ -198,14 +202,17 @@ class _Pool:
 
 
 def _order_variance(cell: Cell, others: Floats) -> float:
-    """Return the variance of the number of pairs in which a case of this cell is above one of `others`.
+    """Return the variance that the unknown order of cases within one histogram cell adds to the AUC's numerator.
 
-    In one bin, the order is unknown. A case is equally likely to be above 0, 1, ... or all n others, and this
-    uniform distribution has the variance n (n + 2) / 12. Cases in a saturated bin are equal, so their order is known.
+    That numerator counts the pairs in which a case of `cell` scores higher than a case of `others`, which gives the
+    number of opposing cases in each bin.
 
-    In several bins, a case's rank among the others rises with its bin. The cell's mean bin is known, which fixes the
-    sum of any straight line through these ranks. Two parts remain uncertain: the ranks' deviations from the
-    least-squares line, and an approximation for the order within bins. The cases of a cell count as independent.
+    If the cell is one bin, a case is equally likely to be above 0, 1, ... or all n others in it. This uniform
+    distribution has the variance n (n + 2) / 12. Cases in a saturated bin have equal scores, so their order is known.
+
+    If the cell has several bins, a case's rank among the others rises with its bin. The cell's mean bin is known, which
+    fixes the sum of any straight line through these ranks. Two parts remain uncertain: the ranks' deviations from the
+    least-squares line, and an approximation for the order within bins. The cell's cases count as independent.
     """
     start, stop = _range(cell)
     overlapping = others[start:stop]
@@ -256,7 +263,10 @@ def effective_cases(groups: Sequence[Group]) -> float:
 
 
 def _range(cell: Cell) -> tuple[int, int]:
-    """Return start and stop of the bins, counted from 0, over which an even spread has the cell's mean and variance."""
+    """Return the start and stop index of the bins over which the cases of a histogram cell are assumed to lie.
+
+    The range is chosen so that an even spread over it has the cell's mean and variance.
+    """
     centre = cell.sum / cell.cases + LAST_BIN
     variance = (cell.cases * cell.squares - cell.sum**2) / cell.cases**2
     radius = (math.sqrt(12 * variance + 1) - 1) / 2
@@ -264,7 +274,10 @@ def _range(cell: Cell) -> tuple[int, int]:
 
 
 def spread(group: Group) -> Floats:
-    """Return the number of cases in each bin, with each cell's cases spread evenly over the cell's range."""
+    """Expand a histogram whose cells merge several bins into an estimated number of cases for each single bin.
+
+    The cases of a cell are spread evenly over a range of bins that has their mean and variance.
+    """
     counts = np.zeros(_BINS)
     for cell in group.cells:
         start, stop = _range(cell)
@@ -273,5 +286,5 @@ def spread(group: Group) -> Floats:
 
 
 def _below(counts: Floats) -> Floats:
-    """Return the number of cases below each bin; those in it count half, as ties do."""
+    """Return for each bin of a histogram the number of cases in lower bins, plus half of those in the bin itself."""
     return np.cumsum(counts) - counts / 2
