@@ -58,7 +58,10 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
 
 
 def _first_model(model: Model, current: Job) -> tuple[Arrays, list[str]]:
-    """Return the first model, and the tensors that it did not take from `model.initial`."""
+    """Return the arrays of the model that the job starts from, after loading `model.initial` if the job has one.
+
+    The second result names the tensors that were not taken from `model.initial`.
+    """
     left_out = load_initial(model, current.weights, current.plan) if current.weights else []
     first = arrays_of(model)
     check_first(first, current.plan["model"]["local"], current.plan["model"].get("trainable", ()))
@@ -184,7 +187,10 @@ class Federation:
         self._socket.sendall(json.dumps(message).encode() + b"\n")
 
     def _receive(self, timeout: float | None = None) -> dict[str, Any] | None:
-        """Return the agent's next message; None after `timeout` seconds, or once the agent has disconnected."""
+        """Return the next message from the trainer agent, the Fedward process that started this program.
+
+        The result is None after `timeout` seconds, or once the agent has disconnected.
+        """
         while b"\n" not in self._received:
             if not select.select([self._socket], [], [], timeout)[0]:
                 return None

@@ -47,7 +47,10 @@ def read_place(folder: Path) -> CrashPlace | None:
 
 
 def _causes(error: BaseException) -> list[BaseException]:
-    """Return an error and those behind it. MONAI wraps the error of a transform, and Hydra exits after printing one."""
+    """Return an exception, followed by the chain of exceptions that caused it.
+
+    The real cause is often further down: MONAI wraps the error of a transform, and Hydra exits after printing one.
+    """
     chain = [error]
     while True:
         cause = error.__context__ if isinstance(error, SystemExit) else error.__cause__

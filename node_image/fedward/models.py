@@ -77,7 +77,10 @@ def tied_names(model: Model, names: Iterable[str] = ()) -> dict[str, str]:
 
 
 def check_tied(model: Model, local: Sequence[str]) -> None:
-    """Check that no tensor of `model.local` would leave the site under another name.
+    """Refuse tied weights of which one name matches a pattern in `local` and the other does not.
+
+    `local` is the job's `model.local`, the tensors that must stay at the site. Such a tensor would leave under its
+    other name.
 
     Raises:
         RefusedError: TRAINING_FAILED.

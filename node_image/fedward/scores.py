@@ -59,7 +59,7 @@ class CaseScores:
         return replace(self, **{name: of_kept(getattr(self, name)) for name in by_case})
 
     def histograms(self) -> dict[str, Histogram]:
-        """Return a classifier's histogram of each class."""
+        """Return, by class, the histogram of a classifier's predicted probabilities."""
         numbers: dict[str, int] = {}
         patients = np.array([numbers.setdefault(patient, len(numbers)) for patient in self.patients], np.int64)
         found = histograms_of(
@@ -70,7 +70,10 @@ class CaseScores:
         return found
 
     def predictions(self) -> dict[str, Predictions]:
-        """Return a classifier's predictions of each class, with the positions of the cases as their `patients`."""
+        """Return a classifier's probabilities and true labels by class; empty for any other model.
+
+        The field `patients` of each result holds the positions of its cases in this object, and not patients.
+        """
         if not (self.probabilities and self.labels):
             return {}
         found = by_class(self.probabilities, self.labels, None, self.classes)

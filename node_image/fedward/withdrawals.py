@@ -20,7 +20,7 @@ _WORKBOOK = ".xlsx"
 
 
 def match_withdrawals(cases: Sequence[GivenCase], declarations: Declarations) -> Matches:
-    """Find the patients among a program's cases whom the hospital's opt-out lists identify.
+    """Find the patients among a training program's cases who are on the hospital's opt-out lists.
 
     Each line is compared with both the hospital's and the program's names. The result names the patients as the job's
     cohort does.
@@ -47,7 +47,9 @@ def match_withdrawals(cases: Sequence[GivenCase], declarations: Declarations) ->
 
 
 def check_enforced(cases: Sequence[GivenCase], declarations: Declarations, unsettled: Iterable[Line]) -> None:
-    """Refuse to go on if a patient who has opted out may be among the cases that match none of the hospital's.
+    """Raise an error if a patient who has opted out may be among the cases that Fedward cannot identify.
+
+    These are the cases that the training program has listed, and that match no case of the hospital's data set.
 
     Args:
         cases: the program's cases.

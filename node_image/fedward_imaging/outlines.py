@@ -40,7 +40,7 @@ class Outline:
 
 
 def colour(number: int) -> Colour:
-    """Return the colour of a region by its position."""
+    """Return the RGB colour in which the region with this index is outlined."""
     if number < len(_FIRST_COLOURS):
         return _FIRST_COLOURS[number]
     hue = number * 0.618034 % 1  # the golden ratio keeps neighbours apart
@@ -55,7 +55,10 @@ def as_viewed(values: NDArray[Any], *, is_2d: bool) -> NDArray[Any]:
 
 
 def views_of(channels: Sequence[str]) -> dict[str, list[int]]:
-    """Return the indices of the channels for each picture of a scan. Red, green and blue share one picture."""
+    """Group a scan's channels into the pictures to show, and return each picture's name with its channel indices.
+
+    Red, green and blue form one picture, named "colour". Every other channel is a picture of its own.
+    """
     positions = {colour_index(name): index for index, name in enumerate(channels)}
     rgb = [positions[each] for each in range(3) if each in positions]
     if len(rgb) < 3:
@@ -107,7 +110,7 @@ def grey_picture(values: NDArray[np.float32]) -> Image.Image:
 
 
 def as_pixels(planes: NDArray[Any]) -> NDArray[np.uint8]:
-    """Convert one view (1 or 3, X, Y) to 8 bits. Grey values are stretched, and colours are kept."""
+    """Convert a grey or RGB slice (1 or 3, X, Y) to 8 bits. Grey values are stretched, and colours are kept."""
     if len(planes) == 1:
         return np.asarray(grey_picture(planes[0]), np.uint8)[None]
     brightest = float(planes.max())

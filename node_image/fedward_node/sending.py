@@ -18,7 +18,7 @@ SubmitUpdate = grpc.aio.StreamStreamMultiCallable[bytes, pb.UpdateReply]
 
 
 def submitter(channel: grpc.aio.Channel) -> SubmitUpdate:
-    """Return `SubmitUpdate` on a channel, to be written with parts that are serialised already."""
+    """Return a stub for the gRPC method `SubmitUpdate` whose requests are passed as already serialised bytes."""
     method = "/fedward.v1.Federation/SubmitUpdate"
     callable_: object = channel.stream_stream(method, response_deserializer=pb.UpdateReply.FromString)
     return cast("SubmitUpdate", callable_)

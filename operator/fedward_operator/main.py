@@ -86,7 +86,7 @@ async def run(options: argparse.Namespace) -> None:
 
 
 class _Start:
-    """Repeats the first requests of a process while its API server is away."""
+    """Retries the operator's start-up requests until the API server answers them."""
 
     def __init__(self) -> None:
         self._problem: str | None = None
@@ -96,7 +96,10 @@ class _Start:
         return self._problem
 
     async def retry(self, step: Callable[[], Awaitable[None]]) -> None:
-        """Run a step until the API server has answered it. SIGTERM cancels it: Kopf does not handle signals yet."""
+        """Run `step` again and again, with pauses, until it ends without an error from the API server.
+
+        SIGTERM cancels the wait. It is handled here because Kopf has not installed its signal handlers yet.
+        """
         loop, task = asyncio.get_running_loop(), asyncio.current_task()
         assert task is not None
         loop.add_signal_handler(signal.SIGTERM, task.cancel)

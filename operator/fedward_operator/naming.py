@@ -79,7 +79,7 @@ def plan(job: str) -> str:
 
 
 def aggregator(job: str) -> str:
-    """Name the Service, claim and network policy of a job's aggregator."""
+    """Return the name of the Service, PersistentVolumeClaim and NetworkPolicy of a job's aggregator."""
     return f"{job}-aggregator"
 
 
@@ -116,7 +116,7 @@ def inspection_job(dataset: str, basis: str) -> str:
 
 
 def state(site_job: str) -> str:
-    """Name the claim for the state from which a trainer resumes."""
+    """Return the name of the PersistentVolumeClaim that holds the state from which a trainer resumes."""
     return f"{site_job}-state"
 
 

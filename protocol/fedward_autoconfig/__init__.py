@@ -1,4 +1,4 @@
-"""Automatic configuration: an explicit job from the sites' statistics and a budget, in plain Python."""
+"""Automatic configuration: fill in a job's missing settings from the statistics of the sites' data sets."""
 
 from fedward_autoconfig.draft import Choice, ConfigurationError, Effort
 from fedward_autoconfig.job import Configuration, configure

@@ -1,4 +1,4 @@
-"""The classification task: its refusals and warnings, and what it takes from `model.initial`."""
+"""Check the settings of a classification job, and copy those that it needs from the job behind `model.initial`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
 def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
     """Copy the linear head's settings and the decision thresholds from `model.initial` to a job that only evaluates.
 
-    The result says whether both jobs segment the same regions, so for a classifier it is always False.
+    Every task has such a function, which returns whether the job segments the same regions as the earlier model. A
+    classifier has no regions, so this one always returns False.
     """
     _inherit_head(draft, earlier.plan)
     _check_head(draft, earlier.plan)

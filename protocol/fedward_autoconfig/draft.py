@@ -66,7 +66,7 @@ class Draft:
         self.choices: list[Choice] = []
 
     def can_use(self, capability: Capability) -> bool:
-        """Return whether a rule may choose a setting that needs a capability."""
+        """Return whether the job may use a feature that older releases of Fedward lack."""
         return capability in self.capabilities
 
     @property
@@ -148,7 +148,10 @@ class Draft:
         return value
 
     def overwrite(self, field: str, value: Any, reason: str) -> None:
-        """Set a field even if it has a value or `keep` has locked it, as rules do that extend the user's value."""
+        """Set a field of the spec even if it already has a value or is locked, and record the reason.
+
+        This is for configuration rules that add to a value that the user gave.
+        """
         *parents, key = keys_of(field)
         section = self.spec
         for parent in parents:

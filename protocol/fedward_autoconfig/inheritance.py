@@ -32,10 +32,12 @@ _ARGUMENTS_OF_TRAINING = ("trained_blocks",)
 
 @dataclass(frozen=True, slots=True)
 class Inheritance:
-    """A spec as camelCase JSON, and the settings in it that were inherited.
+    """A job's spec after its missing settings were copied from the job that trained `model.initial`.
 
     Attributes:
-        kept: the fields to which automatic rules may add nothing, because the model had nothing more there.
+        spec: the spec as camelCase JSON.
+        choices: the settings that were copied.
+        kept: the fields to which automatic configuration may add nothing, because the earlier job had no more there.
     """
 
     spec: dict[str, Any]
@@ -250,7 +252,10 @@ def _inherit_geometry(draft: Draft, earlier: Plan) -> None:
 
 
 def _preparation(plan: Plan) -> dict[str, Any]:
-    """Return what decides a model's predictions besides its weights, by field and without differences of spelling."""
+    """Return the plan's settings that affect a model's predictions, such as spacing and normalisation, by field.
+
+    Defaults and spellings are made uniform, so that the results for two plans can be compared.
+    """
     training = plan.training
     settings: dict[str, Any] = {
         "model.network.name": (plan.model.network or Network()).name,

@@ -60,7 +60,10 @@ def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: 
 
 
 def dynunet(draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequence[float], *, exact: bool) -> Topology:
-    """Return the stages of a DynUNet. Strides, kernels and filters that `args` lacks follow from patch and spacing."""
+    """Return the strides, kernel sizes and numbers of filters of a DynUNet's stages.
+
+    Those that the network's arguments `args` do not give are derived from the patch size and the spacing.
+    """
     unstrided = (1,) * len(patch)
     kernels = _sizes(args, "kernel_size", len(patch)) if "kernel_size" in args else []
     filters = _numbers(args, "filters") if args.get("filters") is not None else []
@@ -84,13 +87,16 @@ def dynunet(draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequenc
 
 
 def required_patch(draft: Draft, dimensions: int) -> Size | None:
-    """Return the only patch that the given network accepts, if it is built for one."""
+    """Return the patch size that the job's `model.network.args.img_size` prescribes; None without that argument."""
     size = draft.get("model.network.args.img_size")
     return None if size is None else _sizes({"img_size": [size]}, "img_size", dimensions)[0]
 
 
 def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topology:
-    """Choose `model.network`, or the arguments that a given DynUNet lacks."""
+    """Fill in `model.network` with a DynUNet that suits the patch, and return the network's stages.
+
+    If the user has chosen a DynUNet, only its missing arguments are filled in. Any other network is left as it is.
+    """
     topology = topology_for(draft, patch, spacing)
     if _name(draft) != "DynUNet":
         return topology

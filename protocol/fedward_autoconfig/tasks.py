@@ -32,8 +32,7 @@ class TaskRules:
     Attributes:
         configure: completes an automatic job, given the sites' statistics and a training step's memory in GiB.
         conflicts: yields each field of an explicit job that is invalid or contradictory, with cause and remedy. Fields
-            that
-            `AppliesTo` gives to other tasks are refused already.
+            that apply only to other tasks have been refused already.
         cautions: yields warnings about an automatic plan, given the statistics of the sites that share them.
         inherit: takes what only this task needs from `model.initial`, and returns whether the job has the same regions.
             Channels, targets, network and patch are taken for every task.

@@ -231,7 +231,10 @@ def read(envelope: bytes) -> TokenSubject:
 
 
 def _open_envelope(envelope: bytes) -> tuple[str, bytes, bytes]:
-    """Split a signed token into its JSON key ("token" or "order"), its text and its signature, without verifying it."""
+    """Parse the JSON of a signed job token without verifying it, and return its format, its text and its signature.
+
+    The format is the JSON key that holds the text: "token", or "order" as the first release wrote it.
+    """
     if len(envelope) > MAX_ENVELOPE:
         raise RefusedError(Reason.JOB_TOKEN_MALFORMED, f"longer than {MAX_ENVELOPE} bytes")
     try:

@@ -61,7 +61,7 @@ def describes_scans(tensors: Tensors) -> bool:
 
 
 def has_exact_statistics(tensors: Tensors) -> bool:
-    """Return whether a model is a linear head whose statistics have no noise, and have not been rounded."""
+    """Return whether the tensors are a linear head whose feature means and variances are finite and not yet rounded."""
     if not tensors.keys() >= {WEIGHT, BIAS, MEAN, SQUARES}:
         return False
     logits, features = tensors[BIAS].size, tensors[MEAN].size

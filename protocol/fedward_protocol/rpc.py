@@ -173,7 +173,7 @@ _STATUS = MappingProxyType(
 
 
 def to_message(error: RefusedError) -> pb.Refusal:
-    """Return the message for a refusal; it has the code and the detail, not the code's sentence."""
+    """Convert an error to the protobuf message `Refusal`, with its reason code and its detail, cut if it is long."""
     return pb.Refusal(reason=error.reason.value, message=error.detail[:_LONGEST_DETAIL])
 
 
@@ -189,7 +189,7 @@ def crash_place(failure: pb.Refusal, model: Model) -> CrashPlace | None:
 
 
 def status_of(reason: Reason) -> grpc.StatusCode:
-    """Return the gRPC status that goes with a reason."""
+    """Return the gRPC status code with which a call ends when it is refused for this reason."""
     return _STATUS.get(reason, grpc.StatusCode.FAILED_PRECONDITION)
 
 

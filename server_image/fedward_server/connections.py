@@ -115,7 +115,11 @@ class ChangeNotifier:
 
     @contextmanager
     def subscribe(self, site: str | None = None) -> Iterator[asyncio.Event]:
-        """Return an event that notifications set; clear it before reading the state."""
+        """Provide, for a `with` block, an `asyncio.Event` that `notify` sets.
+
+        With `site`, notifications about other sites do not set it. Clear the event before reading the job's state, so
+        that no change is missed.
+        """
         subscriber = asyncio.Event()
         self._subscribers[subscriber] = site
         try:

@@ -241,7 +241,10 @@ def _decide_test(state: JobState, away: Mapping[str, float], now: float) -> Reco
 
 
 def _act_on(verdict: Proceed | QuorumLost | Wait, ending: events.AnyEvent, state: JobState) -> Record | Wait:
-    """Turn a rule's verdict into a decision; `ending` is the event that ends the phase."""
+    """Turn the verdict on whether the current phase is over into the aggregator's next action.
+
+    If the job proceeds, the event `ending` is recorded. If the quorum is lost, the job's failure is recorded.
+    """
     match verdict:
         case Proceed():
             return Record(ending)

@@ -19,7 +19,7 @@ class Record(BaseModel):
 
 
 class Mean(Record):
-    """A mean that adds up across sites: sum over cases, and how many were counted."""
+    """A metric's sum over cases and the number of these cases, so that several sites' means can be combined."""
 
     sum: float
     count: int
@@ -205,7 +205,10 @@ class SiteEvaluated(Event):
 
 
 class ModelSelected(Event):
-    """The last model is evaluated, except at the sites that are `missing`; the sites now test the best one."""
+    """The last round's model has been validated, and the sites now test the best model of all rounds.
+
+    `missing` names the sites that sent no validation.
+    """
 
     kind: Literal["ModelSelected"] = "ModelSelected"
     missing: tuple[str, ...]

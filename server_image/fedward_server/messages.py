@@ -153,7 +153,10 @@ def read_report(report: pb.UpdateReport) -> events.Report:
 
 
 def read_summaries(summaries: pb.Summaries) -> bytes:
-    """Return summaries as the journal stores them, without unknown fields."""
+    """Serialise the statistics that a site sent with an evaluation, such as histograms, for the job's journal.
+
+    Fields that this version does not know are dropped.
+    """
     return Summaries.read(summaries).message().SerializeToString(deterministic=True)
 
 
@@ -356,7 +359,7 @@ class History:
         self._digest = b""
 
     def add(self, event: events.AnyEvent) -> Iterator[pb.Observation]:
-        """Add the next event, and yield the observations that it completes."""
+        """Process the journal's next event, and yield any messages for observers that are complete with it."""
         match event:
             case events.AttemptStarted(at=at):
                 if self._closed is None:
@@ -401,7 +404,7 @@ class History:
 
 
 def round_of(observation: pb.Observation) -> int:
-    """Return the round that an entry of the history belongs to."""
+    """Return the number of the round that a message for observers is about."""
     if observation.WhichOneof("body") == "round_closed":
         return observation.round_closed.round
     if observation.WhichOneof("body") == "site_test":

@@ -17,9 +17,10 @@ Evaluated = events.Report | events.SiteEvaluated
 
 
 def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, float]:
-    """Return each metric's mean over all cases and the pooled AUC, computed from noisy sums if the sites sent any.
+    """Combine the sites' evaluations into each metric's mean over all cases, and the AUC of all cases together.
 
-    A mean of several sites' AUCs is repeated under `name_of_mean`, by which views tell it from a pooled one.
+    If the sites sent sums with privacy noise, the scores are computed from those. If an AUC is only the mean of several
+    sites' AUCs, it is also returned under a second name that says so, from `name_of_mean`.
     """
     summaries = _summaries(reports)
     if noisy := pooled(each.noisy for each in summaries):
@@ -37,7 +38,7 @@ def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, flo
 
 
 def thresholds(reports: Sequence[Evaluated]) -> dict[str, float]:
-    """Return the threshold of each class, chosen on the validation cases of all sites."""
+    """Return each class's decision threshold, chosen on the validation cases of all sites together."""
     summaries = _summaries(reports)
     if noisy := pooled(each.noisy for each in summaries):
         return noisy.thresholds()

@@ -31,7 +31,7 @@ _PAUSE_FOR_EACH_SITE_S = 0.004
 
 
 class Supervision:
-    """Serves `Observe` and `Dismiss`.
+    """Serves the gRPC calls `Observe`, which streams the job's progress, and `Dismiss`, which removes sites from it.
 
     Attributes:
         end_observed: set once the hub has read the job's end.

@@ -24,7 +24,10 @@ from fedward_protocol.datasets.labels import label_name
 
 
 def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
-    """Write the verdict, and slices of some cases of each data set. Only its owner can read the file."""
+    """Write the HTML page of `data check`, with its problems, its warnings and slices of some cases of each data set.
+
+    Only the file's owner can read it.
+    """
     palette: dict[str, Colour] = {}
     names = dict(zip(report.surveys, short_names(list(report.surveys)), strict=True))
     datasets = [
@@ -69,7 +72,10 @@ def _chosen(found: Survey, most: int) -> list[str]:
 def _cases(
     root: Path, report: CheckReport, found: Survey, most: int, palette: dict[str, Colour]
 ) -> Iterator[dict[str, Any]]:
-    """Draw one case at a time. The palette gives a label the same colour in all data sets."""
+    """Yield the name, classes, warnings and slice pictures of at most `most` cases, for the HTML page.
+
+    `palette` collects each label's colour, so that a label has the same colour in all data sets.
+    """
     folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).folder
     cases = {case.name: case for case, _ in found.sides}
     colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in folder.label_values}

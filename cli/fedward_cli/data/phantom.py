@@ -183,7 +183,10 @@ def require_empty(out: Path) -> None:
 
 
 def _has_phantom(out: Path, options: Mapping[str, Any]) -> bool:
-    """Return whether a folder has the complete data of these options, written by any release."""
+    """Return whether a folder already holds the complete synthetic data that these options would generate.
+
+    Folders that an earlier release has written count too.
+    """
     try:
         stored = json.loads((out / "phantom.json").read_text())
         stored = {"shape": [stored.get("size")] * 3, "seed": 0, "format": "brats2023", **stored}

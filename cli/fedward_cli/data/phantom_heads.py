@@ -185,7 +185,10 @@ def _height_above_brain() -> Volume:
 
 
 def _grow_glioma(tissues: dict[str, Volume], rng: np.random.Generator) -> dict[str, Volume]:
-    """Return the opacity of each layer of a tumour, the outermost first. Two of three tumours enhance."""
+    """Generate a random tumour, and return for each of its tissues how much of each voxel it covers, from 0 to 1.
+
+    The outermost tissue comes first. Two of three tumours also have enhancing tissue and necrosis.
+    """
     positions, white = _positions(), tissues["white matter"]
     is_lateral = np.abs(positions[0]) > 18
     is_within_slab = np.abs(positions[2] - _SLAB_CENTRE_MM[2]) < 14
@@ -232,7 +235,7 @@ def _random_field(scale_mm: float, rng: np.random.Generator) -> Volume:
 
 @cache
 def _interpolation_matrices(scale_mm: float) -> list[Volume]:
-    """Return the weights of cubic interpolation for each axis: [knots, voxels]."""
+    """Return for each axis the matrix (knots, voxels) of cubic interpolation from knots about `scale_mm` apart."""
     matrices = []
     for count, spacing in zip(SHAPE, SPACING_MM, strict=True):
         knots = math.ceil(count * spacing / scale_mm) + 1

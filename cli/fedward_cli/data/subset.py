@@ -206,7 +206,10 @@ def _write_json(path: Path, document: dict[str, Any]) -> None:
 
 
 def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str, ...]:
-    """Check that the copy has the source's cases, channels and labels, and return the cases' names in it."""
+    """Open the new data set in `target`, and return the names that `cases` have there.
+
+    An InputError is raised if its cases, channels, labels or classes differ from those of the source.
+    """
 
     def refusal(cause: str) -> InputError:
         return InputError(

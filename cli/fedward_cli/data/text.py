@@ -87,7 +87,7 @@ def differences_text(report: CheckReport) -> str:
 
 
 def split_text(result: SplitResult) -> str:
-    """List the written data sets, and the command that trains on them."""
+    """Return what `data split` prints: the data sets that it wrote, warnings, and the command to train on them."""
     lines = [
         visible(f"{part.folder}: {_counted(len(part.cases), 'case')} of {_counted(part.patients, 'patient')}")
         for part in result.parts.values()
@@ -172,7 +172,7 @@ def _account(account: Account) -> Iterator[Fact]:
 
 
 def _labels(statistics: Statistics) -> Iterator[Fact]:
-    """List the labels in as many columns as fit."""
+    """Yield lines that show each label's value, name and number of cases, in as many columns as fit."""
     digits = max((len(str(label.value)) for label in statistics.labels), default=0)
     cells = [
         visible(f"{label.value:{digits}} {label.name} ({label.cases if label.drawn else 'undrawn'})")

@@ -20,7 +20,7 @@ Output = Annotated[Format, typer.Option("--output", "-o", case_sensitive=False, 
 
 
 def show(output: Format, document: Mapping[str, Any]) -> None:
-    """Print a command's only document."""
+    """Print a command's whole result as one JSON or YAML document."""
     from fedward_cli.jobs.yaml_text import dump_all
 
     text = json.dumps(document, indent=2, ensure_ascii=False) + "\n"

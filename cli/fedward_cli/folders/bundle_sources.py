@@ -7,7 +7,10 @@ from importlib import resources
 
 
 def copied_sources(modules: Sequence[str]) -> dict[str, str]:
-    """Return the texts of these modules by file name, with their imports of each other shortened."""
+    """Return the source code of these modules by file name, changed so that the files work side by side in one folder.
+
+    Where one of them imports another, `from package.module import` becomes `from module import`.
+    """
     sources = {}
     for module in modules:
         package, _, name = module.rpartition(".")

@@ -37,7 +37,9 @@ class KeptFiles(Protocol):
 
 
 def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
-    """Copy a kept model and check each file. The receipt, which is returned, is written last.
+    """Copy a model from the site's store into the folder `out`, verify each file, and return the copy's receipt.
+
+    A receipt names the job and lists the files with their digests. It is written last.
 
     A linear head is copied without its solver's memory and exact statistics, which show whose scans trained it.
 
@@ -156,7 +158,7 @@ def with_written(receipt: Receipt, path: Path) -> Receipt:
 
 
 def _merge_local(folder: Path) -> None:
-    """Merge the site's local layers into the delivered model, and write the result as `SITE_MODEL`.
+    """Merge the site's own layers into the delivered model in `folder`, and write `site-model.safetensors`.
 
     The trainer's file may replace only the tensors that `model.local` names.
     """

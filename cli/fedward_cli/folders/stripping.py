@@ -24,7 +24,7 @@ _STATISTICS_WARNING = (
 
 
 def carries_covariance(weights: Path) -> bool:
-    """Return whether a file is a model with the scan profile of version 0.5."""
+    """Return whether a weights file holds the covariance of its training scans' features, as version 0.5 stored it."""
     try:
         model = TensorFile(weights)
     except (OSError, RefusedError):

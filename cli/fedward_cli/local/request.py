@@ -63,7 +63,11 @@ class Request:
         return load_job(self.source, [*changes, effort], folders, spec=spec)
 
     def job_to_run(self, out: Path | None) -> JobFile:
-        """Load the job of a run in `out`, or in a numbered folder."""
+        """Load the job to run, taking into account an earlier run that it may resume.
+
+        That run is looked for in `out`. If the user gave no folder, source, effort or target, it is looked for in the
+        default folder of such runs.
+        """
         if out or self.source or self.effort or self.targets:
             return self.job(out)
         first = RUNS / SOURCELESS_NAME

@@ -18,14 +18,17 @@ _SHOWN_ROUNDS = 5
 
 
 def of_federation(closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
-    """Yield a warning if rounds ended with the model that they began with."""
+    """Yield a warning if any of the `closed` rounds left the global model unchanged."""
     if rounds := sorted(number for number, each in closed.items() if each.is_unchanged):
         remedy = "check that the program trains whenever task.trains is true, and that no filter removes everything"
         yield _problem(rounds, remedy, None)
 
 
 def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = False) -> Iterator[Problem]:
-    """Yield a warning if the initial model is delivered, although rounds were trained."""
+    """Yield a warning if no round improved `metric`, so that the job delivered its initial model.
+
+    `is_exact_head` selects the remedy for a linear head that is fitted with L-BFGS.
+    """
     if status.state == "Completed" and status.HasField("best") and status.best.round == 0 < status.latest.round:
         remedy = "check evaluation.direction and the learning rate, or add rounds"
         if is_exact_head:

@@ -89,7 +89,9 @@ def predict_all(
     rules: Path | None = None,
     rtstruct: bool = False,
 ) -> bool:
-    """Write a label map for each scan, a DICOM-SEG for DICOM, and a page; return whether every scan has a result.
+    """Segment each scan among `inputs`, write the results into `out`, and return whether every scan has a result.
+
+    Each scan gets a label map, and a DICOM scan also a DICOM-SEG. One HTML page shows the predicted outlines.
 
     With `rtstruct`, DICOM also gets an RT Structure Set.
 
@@ -154,7 +156,7 @@ def show_doubts(noted: Sequence[str], written: int, gaps: Sequence[str]) -> None
 
 
 def show_failure(console: Console, case: Case, cause: str, number: int) -> None:
-    """Print why a scan failed, unless many have failed before it."""
+    """Print why a scan failed, if it is among the first ten failures. `number` counts the failures, from 1."""
     if number <= _MOST_ERRORS:
         print_line(console, f"error: {first_file(case)}: {cause}")
     elif number == _MOST_ERRORS + 1:
@@ -208,7 +210,7 @@ def _load(model: TrainedModel, labels: Labels, console: Console) -> Predictor:
 
 
 def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Output, page: OutlinesPage) -> str:
-    """Write the results of a scan, and return why it failed; empty if it did not."""
+    """Segment one scan, and add its results to `output` and `page`. Return the cause of a failure, or "" on success."""
     try:
         if isinstance(case, DicomCase):
             prediction = predict_series(predictor, case, algorithm, output.seg_of(case), output.rtstruct_of(case))

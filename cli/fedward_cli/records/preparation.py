@@ -28,12 +28,12 @@ class DataWarning(Record):
 
     @property
     def fact(self) -> tuple[str, str]:
-        """The key under which the warnings of several sites are shown as one."""
+        """The code and text that identify this warning. Sites' warnings for which both are equal are shown as one."""
         return self.code, "" if self.alternatives else self.statement or self.message
 
 
 def common_statement(warnings: Sequence[DataWarning]) -> str:
-    """Return one statement for warnings that have the same `fact`."""
+    """Return one sentence that stands for several sites' warnings about the same problem."""
     first = warnings[0]
     return any_of(part for each in warnings for part in each.alternatives) or first.statement or first.message
 

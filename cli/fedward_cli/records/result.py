@@ -42,7 +42,10 @@ class Problem(Record):
 
     @classmethod
     def of(cls, reason: str, text: str, *, site: str | None = None, round: int | None = None) -> Problem:  # noqa: A002
-        """Return a problem whose detail is `text`. An `Advice` also supplies the statement and the remedy."""
+        """Return a problem whose detail is `text`.
+
+        If `text` is an `Advice`, a string made of a statement and a remedy, these two are also stored separately.
+        """
         advice = Advice.of(text)
         return cls(
             reason=reason,
@@ -235,11 +238,11 @@ class Classification(TaskRecord):
         return AUC
 
     def thresholds(self) -> dict[str, float]:
-        """Return the thresholds by the key of the positive class."""
+        """Return the probability from which a class is predicted, by its name in the scores, if it has a threshold."""
         return {key: target.threshold for key, target in self._scored() if target.threshold is not None}
 
     def classes_beside_other_targets(self) -> list[str]:
-        """Return the keys of the classes of multi-class targets, if the classifier has several targets.
+        """Return the score names of the classes of targets with over two classes; none if there is only one target.
 
         Sites of version 0.3 count such a class as predicted above 0.5, and not when it is the most probable.
         """
@@ -313,7 +316,7 @@ class Result(Record):
 
     @property
     def decision_rule(self) -> Classification | None:
-        """The classes between which a built-in model decides, and at which thresholds."""
+        """A built-in classifier's targets, with their classes and decision thresholds; None for any other model."""
         return self.task_record.decision_rule if self.task_record else None
 
     @property

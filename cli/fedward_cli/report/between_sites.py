@@ -85,7 +85,10 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
 
 
 def _auc_of_hospital(sites: Sequence[Confusion]) -> float:
-    """Return the AUC of a score that is only the site's share of positive cases."""
+    """Return the AUC that a model would reach by recognising only the hospital that a case comes from.
+
+    Such a model gives each case its site's share of positive cases as the score.
+    """
     pairs = sum(site.positives for site in sites) * sum(site.negatives for site in sites)
     # Of two sites, this is how many more pairs are in the right order than in the wrong one; each pair of sites twice.
     excess = sum(abs(a.positives * b.negatives - b.positives * a.negatives) for a in sites for b in sites)

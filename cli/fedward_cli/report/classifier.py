@@ -15,7 +15,11 @@ _CELLS = ("true positive", "false negative", "true negative", "false positive")
 
 
 def confusion_table(split: SplitScores, result: Result) -> Table:
-    """Return the matrix of a single class, or else a row for each class against the rest."""
+    """Return a classifier's confusion matrix on one split as a table.
+
+    With a single yes-or-no prediction it is the 2 × 2 matrix. Otherwise each class has a row with its four counts and
+    its predictive values.
+    """
     if matrix := split.matrices.get(("", "")):
         targets = result.decision_rule.targets if result.decision_rule else ()
         negative, positive = targets[0].classes[:2] if targets else ("negative", "positive")

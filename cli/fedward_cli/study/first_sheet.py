@@ -203,7 +203,10 @@ def _repeated_rounds(account: Account, planned: float) -> Iterator[str]:
 
 
 def certainty(epsilon: float) -> str:
-    """Return how sure an attacker can become who starts from even odds, rounded up: e^ε / (1 + e^ε)."""
+    """Return as text how sure an attacker can become about a patient under this ε, such as "at most 73.2 %".
+
+    The attacker starts from even odds, so the bound is e^ε / (1 + e^ε). It is rounded up.
+    """
     share = 1 / (1 + math.exp(-epsilon))
     return "over 99.9 %" if share > _NEARLY_CERTAIN else f"at most {math.ceil(1000 * share) / 10:g} %"
 

@@ -54,7 +54,10 @@ class Answer:
     obstacles: list[str] = field(default_factory=list)
 
     def add_uses(self, found: dict[str, Any], key: bytes, prefix: str = "") -> list[PatientUse]:
-        """Add a line for each job in a gateway's reply `found` that has used the patient, and return these uses."""
+        """Add a line to this answer for each job that has used the patient, and return these uses.
+
+        `found` is the gateway's reply to the search, and `key` is the site's current key for pseudonyms.
+        """
         uses = [PatientUse.model_validate(each) for each in found["uses"]]
         described = [_describe(use, found.get("stripped", {})) for use in uses]
         self.lines += [prefix + line for line in described or ["no job's cohort has this patient"]]
@@ -227,7 +230,7 @@ def import_states(given: Path | None) -> list[Path]:
 
 
 def search_imports(name: str, folders: Collection[Path], answer: Answer, *, erase: bool, is_partial: bool) -> None:
-    """Add the copies that DICOM imports hold of a patient to `answer`, and with `erase` delete them.
+    """Add to `answer` what the state folders of DICOM imports hold about a patient, and with `erase` delete it.
 
     `is_partial` means that the patient withdraws from only some data sets.
     """
@@ -259,7 +262,10 @@ def _in_import(folder: Path, patient: str, answer: Answer, *, erase: bool) -> li
 
 
 def _stripped_model(folder: Folder) -> list[str]:
-    """Return a line that links the run's model file to the digest in the sites' records, if the two differ."""
+    """Return a line with both digests if the run's model file is a copy from which statistics were removed.
+
+    The sites' records name only the digest of the original model.
+    """
     original = original_digest(folder.model)
     if original is None:
         return []

@@ -40,7 +40,10 @@ def augment(pictures: torch.Tensor, plan: Plan, random: np.random.Generator) -> 
 
 
 def _mirrored_dimensions(plan: Plan) -> list[int]:
-    """Translate a scan's axes to dimensions of its pictures. The order of the slices has no effect."""
+    """Return the dimensions of a tensor (slices, channels, height, width) that `training.mirror` allows to flip.
+
+    The axis across the slices is left out, because the order of the slices has no effect on the classifier.
+    """
     across = architecture_of(plan.model).slice_axis if has_volumes(plan.training) else 2
     horizontal, vertical = (axis for axis in range(3) if axis != across)
     mirror = plan.training.mirror or ()

@@ -79,7 +79,7 @@ def refusal_of_format(name: str) -> RefusedError:
 
 
 def describe_unread(files: Iterable[Path]) -> RefusedError | None:
-    """Return the error for a folder with annotations that no import reads; None if it has none."""
+    """Return the error for annotation files in a format that Fedward cannot import; None if `files` has none."""
     texts = (path for path in files if path.name.lower().endswith((*_ENDINGS, ".txt")) and path.is_file())
     name = next(filter(None, map(_unread_format_of_file, islice(texts, _MOST_PEEKED))), None)
     return refusal_of_format(name) if name else None

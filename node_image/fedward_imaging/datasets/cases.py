@@ -67,7 +67,7 @@ class Strays(NamedTuple):
 
     Attributes:
         shades: the commonest values or colours of these pixels, as dataset.json would give them.
-        numbers: the stray values that could be a label's number, unlike the greys of a soft edge.
+        numbers: those of the values that could be a label's number, unlike the greys of a soft edge.
     """
 
     pixels: int = 0
@@ -161,7 +161,9 @@ class Case:
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A warning about a data set. Only `cases` and `setting` hold names, and must stay at the site.
+    """A warning about a data set.
+
+    The fields `cases` and `setting` can name patients or files, so they must stay at the site. The others do not.
 
     Attributes:
         setting: the line of dataset.json, or the files, that the remedy refers to.
@@ -248,7 +250,7 @@ class Folder:
 
     @property
     def skips_slices(self) -> bool:
-        """Whether the data set declares that a slice without any label was not drawn."""
+        """Whether the data set declares that a slice without any label was not annotated, rather than found empty."""
         return any(case.skips_slices for case in self.cases)
 
     @property

@@ -34,7 +34,7 @@ class Example(Generic[T]):
 
 
 def examples_of_job(checked: CheckedDataset[T]) -> Split[Example[T]]:
-    """Return the cases as `cases_of_job` does, each with its patient and the positions of its classes."""
+    """Return the job's training, validation and test cases, each with its patient and its class index by target."""
     targets = checked.dataset.selection.targets or {}
 
     def as_example(placed: PlacedCase[Any]) -> PlacedCase[Example[T]]:
@@ -85,7 +85,12 @@ def load_checked_examples(
     is_external: bool,
     is_private: bool = False,
 ) -> Split[Example[T]]:
-    """Load the cases as `load_examples` does, but read and check them with the function `check_wanted`."""
+    """Return a classification job's training, validation and test cases, read by the caller's own function.
+
+    `check_wanted` receives the cases that were found in the folder, and reads and checks them. With `is_private`, cases
+    whose target is empty are counted too, so that the numbers of cases reveal no diagnosis. The other arguments are
+    those of `load_examples`.
+    """
     selection = Selection(
         data,
         seed,

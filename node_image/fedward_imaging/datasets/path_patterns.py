@@ -40,7 +40,7 @@ class PatternError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class PathPattern:
-    """A path with placeholders.
+    """A path with placeholders that dataset.json gives for its files, such as {patient}/{case}_{channel}.nii.gz.
 
     Attributes:
         parts: fixed texts and wildcards, without the ending.
@@ -91,7 +91,7 @@ class PathPattern:
         return [{**values, **self.given} for values in found]
 
     def nearly_fits(self, path: str) -> bool:
-        """Return whether a path fits if its ending and letter case do not count."""
+        """Return whether a path matches this pattern when file ending and letter case are ignored."""
         parts = tuple(part.casefold() for part in self.parts)
         return next(_match(parts, stem_of(path).casefold(), {}), None) is not None
 

@@ -71,13 +71,16 @@ class UndescribedError(ExplainedError):
         self._suggest = suggest
 
     def narrow(self, select: Callable[[Iterable[OfferedDescription]], Iterable[OfferedDescription]]) -> None:
-        """Filter the offered descriptions with `select`, which runs only when `choices` is read."""
+        """Filter the dataset.json contents that this error suggests. `select` runs only when `choices` is read."""
         suggest = self._suggest
         self._suggest = lambda: select(suggest())
 
     @cached_property
     def choices(self) -> list[OfferedDescription]:
-        """The descriptions to paste into dataset.json. They are found on demand, because that takes time."""
+        """The suggested contents of dataset.json, one for each way to read the folder.
+
+        They are worked out only when this is read, because that takes time.
+        """
         return list(self._suggest())
 
 
@@ -92,7 +95,7 @@ def at_site(refused: RefusedError) -> RefusedError:
 
 
 def explain(refused: RefusedError) -> str:
-    """Return the detail of a refusal for the site's own terminal."""
+    """Return the full text of an error. It may name files and patients, so show it only at the site."""
     return at_site(refused).detail
 
 

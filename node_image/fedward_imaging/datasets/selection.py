@@ -1,4 +1,7 @@
-"""What a job or a check chooses about a data set. What the hospital declares is in the data set's own files."""
+"""The settings with which a job or `data check` opens a data set, such as its channels, targets and split.
+
+What the hospital declares about the data set is not here, but in the data set's own files.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from fedward_protocol.tasks import BuiltInTask
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The choices with which a data set is opened.
+    """The settings with which a job or `data check` opens a data set.
 
     Attributes:
         data: The `data` section of a plan. It gives the format, the pattern of patients and the sizes of the splits.
@@ -42,7 +45,7 @@ class Selection:
 
     @classmethod
     def for_job(cls, plan: Plan, *, is_external: bool = False) -> Selection:
-        """Return the choices of a job at a site.
+        """Return the settings with which a site opens its data set for the job with this plan.
 
         Raises:
             RefusedError: MODALITY_MISSING if the plan names a channel twice.
@@ -62,9 +65,9 @@ class Selection:
 
     @classmethod
     def for_check(cls, data: Data | None = None, *, layout: str = "auto", targets: Wanted | None = None) -> Selection:
-        """Return the choices without a job: all channels, and every case that some job could use.
+        """Return the settings with which to check a data set without a job: all channels, and every usable case.
 
-        The `layout` stands for `data.format` if that is auto.
+        `layout` replaces `data.format` if that is "auto".
         """
         data = data or cls().data
         if data.format == "auto":

@@ -43,11 +43,11 @@ class Layout:
 
     @property
     def is_regular(self) -> bool:
-        """Whether the slices coincide with the grid's planes, so that nothing is resampled."""
+        """Whether the DICOM slices coincide with the planes of the volume's grid, so that nothing is resampled."""
         return self.grid.shape[:2] == self.size and np.array_equal(self.corners[:, 2], np.arange(self.grid.shape[2]))
 
     def to_grid(self, labels: NDArray[Any]) -> NDArray[Any]:
-        """Move labels from the slices (columns, rows, slices) to the grid, by nearest neighbour."""
+        """Move labels (columns, rows, slices) from the DICOM slices onto the volume's grid, by nearest neighbour."""
         if self.is_regular:
             return labels
         if self.crop:
@@ -100,7 +100,7 @@ def depths_of(frames: Sequence[Frame]) -> Floats:
 
 
 def group_depths(depths: Floats, tolerance: float = SAME_POSITION_MM) -> list[NDArray[np.intp]]:
-    """Return the indices that share each position, in ascending order of position."""
+    """Group the indices of slices that lie at the same position along their normal, in ascending order of position."""
     order = np.argsort(depths, kind="stable")
     return np.split(order, np.flatnonzero(np.diff(depths[order]) > tolerance) + 1)
 
@@ -113,7 +113,7 @@ def is_even(depths: Floats) -> bool:
 
 
 def lay_out_radiograph(frame: Frame, size: tuple[int, int], crop: Box | None = None) -> Layout:
-    """Return the grid of a radiograph or ultrasound picture, with the axes that a PNG export of it would have."""
+    """Return the `Layout` of a single radiograph or ultrasound image, with the axes that a PNG export would have."""
     height, width = frame.spacing or (1, 1)
     notes = () if frame.spacing else ("the image has no pixel size, so 1 mm is assumed",)
     left, top, right, bottom = crop or (0, 0, *size)
@@ -156,7 +156,10 @@ def lay_out(frames: Sequence[Frame], size: tuple[int, int]) -> Layout:
 
 
 def _planes(frames: Sequence[Frame], depths: Floats) -> tuple[float, Floats, tuple[str, ...]]:
-    """Return the grid's distance between planes, each slice's position in planes, and notes."""
+    """Choose the evenly spaced planes of a volume's grid for slices that lie at `depths` along their normal.
+
+    Return the distance between planes, each slice's position in units of that distance, and notes for the user.
+    """
     if len(frames) == 1:
         return frames[0].thickness or 1, np.zeros(1), ("the series has a single slice",)
     gaps = np.diff(depths)
@@ -171,13 +174,16 @@ def _planes(frames: Sequence[Frame], depths: Floats) -> tuple[float, Floats, tup
 
 
 def _usual_gap(gaps: Floats) -> float:
-    """Return the finest spacing, ignoring a single narrow gap where two blocks of slices meet."""
+    """Return the smallest gap between slices or, if there are more than three gaps, the second smallest.
+
+    This ignores a single narrow gap where two blocks of slices meet.
+    """
     ordered = np.sort(gaps)
     return float(ordered[1] if len(gaps) > 3 else ordered[0])
 
 
 def _check_even(frames: Sequence[Frame], gap: float) -> None:
-    """Refuse a series of which only every nth slice is there."""
+    """Raise a DicomError if the slices' numbers and declared spacing show that only every nth slice is present."""
     stride = abs(frames[1].number - frames[0].number)
     declared = frames[0].declared_gap or frames[0].thickness
     if stride > 1 and abs(stride * declared - gap) < 0.02 * gap:
@@ -185,7 +191,10 @@ def _check_even(frames: Sequence[Frame], gap: float) -> None:
 
 
 def _check_uneven(frames: Sequence[Frame], gaps: Floats, usual: float) -> None:
-    """Distinguish missing slices from a spacing that the protocol changes."""
+    """Raise a DicomError if uneven gaps between slices mean that slices are missing, or that two scans are mixed.
+
+    A spacing that the scan's protocol changes on purpose is accepted.
+    """
     strides = np.diff([frame.number for frame in frames])
     is_numbered = bool((strides > 0).all() or (strides < 0).all())
     strides = np.abs(strides)

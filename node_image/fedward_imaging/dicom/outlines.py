@@ -48,7 +48,7 @@ class _Area:
         return self.pixels[left:right, top:bottom]
 
     def shared_with(self, other: _Area) -> tuple[NDArray[np.bool_], NDArray[np.bool_]]:
-        """Return views of both areas where their boxes overlap."""
+        """Return the pixels of this area and those of `other` within the overlap of their bounding boxes, as views."""
         start = np.maximum(self.start, other.start)
         stop = np.maximum(start, np.minimum(self.stop, other.stop))
         return self.window(start, stop), other.window(start, stop)
@@ -93,7 +93,7 @@ def fill(outlines: Sequence[Floats], *, is_traced: bool, is_xor: bool) -> Filled
 
 
 def _area(outline: Floats, is_traced: bool) -> _Area:
-    """Mark the pixels that have an odd number of edges to their left."""
+    """Fill one closed outline (N, 2) by the even-odd rule. With `is_traced`, pixel centres on it are filled too."""
     corner = np.floor(outline.min(axis=0))
     starts = outline - corner
     ends = np.roll(starts, -1, axis=0)
@@ -112,7 +112,7 @@ def _area(outline: Floats, is_traced: bool) -> _Area:
 
 
 def _centres_on(outline: Floats) -> NDArray[np.intp]:
-    """Return all centres on the edges of an outline whose points are centres."""
+    """Return all pixel centres that lie on the edges of an outline (N, 2) whose corners are pixel centres."""
     starts = outline.astype(int)
     spans = np.roll(starts, -1, axis=0) - starts
     counts = np.maximum(np.gcd(*spans.T), 1)

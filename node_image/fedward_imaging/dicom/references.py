@@ -17,7 +17,10 @@ Images: TypeAlias = frozenset[tuple[str, int]]
 
 @dataclass(frozen=True, slots=True)
 class References:
-    """The UIDs by which a SEG or RTSTRUCT refers to its scan. An anonymiser may have left any kind stale."""
+    """The UIDs of the series, images and frames of reference by which a SEG or RTSTRUCT refers to its scan.
+
+    Any of the three kinds may be out of date, because an anonymiser may have changed only the scan's UIDs.
+    """
 
     series_uids: frozenset[str]
     sop_uids: frozenset[str]
@@ -41,7 +44,7 @@ class References:
 
 
 def images_of(items: Iterable[Attributes]) -> Images:
-    """Return the referenced images."""
+    """Return the SOP Instance UID and the frame's index, from 0, of each image that these DICOM items reference."""
     return frozenset(
         (item.text("ReferencedSOPInstanceUID"), max(int(number) - 1, 0))
         for item in items

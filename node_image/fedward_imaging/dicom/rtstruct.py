@@ -30,10 +30,10 @@ _THICKEST_SLICE_MM = 10.5
 
 
 class RtStruct:
-    """An RTSTRUCT file. Regions of the same name are one structure.
+    """The structures of an RTSTRUCT file. ROIs with the same name are one structure.
 
-    Points and lines are not structures. Nor is a region without contours, unless a program has looked for it and found
-    nothing.
+    An ROI that has only points or open lines is left out. So is an ROI without contours, unless all ROIs of the file
+    were generated automatically: then it means that a program looked for the structure and found nothing.
     """
 
     def __init__(self, file: Attributes) -> None:
@@ -75,7 +75,10 @@ class RtStruct:
         return [images_of(each.items("ContourImageSequence")) for number in numbers for each in self._contours[number]]
 
     def draw(self, name: str, stack: Stack, only: Images | None = None) -> Drawing:
-        """Fill the contours of a structure, or only those that were drawn on some images."""
+        """Fill the contours of the structure `name`, and return the resulting 2D masks for the volume `stack`.
+
+        With `only`, just the contours that were drawn on one of these images are filled.
+        """
         if stack.series.is_picture:
             raise DicomError("contours cannot be placed on a picture without a position; export them as a DICOM-SEG")
         frames = uids(self._regions[name], "ReferencedFrameOfReferenceUID")
@@ -112,7 +115,7 @@ class RtStruct:
         return Drawing(sections, spacing, is_coarse, notes)
 
     def _fill(self, contours: list[Attributes], stack: Stack) -> tuple[list[Section], tuple[str, ...]]:
-        """Return the sections of one region, and notes."""
+        """Fill the contours of one ROI, and return its 2D masks, one for each plane, with notes for the user."""
         polygons = _polygons(contours)
         notes: tuple[str, ...] = ()
         if self._is_of_rt_utils and self.references.match(stack.series) == REFERENCED:
@@ -131,7 +134,10 @@ def _is_closed(contour: Attributes) -> bool:
 
 
 def _polygons(contours: list[Attributes]) -> list[Floats]:
-    """Return closed contours as homogeneous columns, without repeats, which would cancel each other."""
+    """Return each closed contour as a matrix (4, points) of homogeneous coordinates.
+
+    A repeated contour is returned once, because two equal contours would cancel each other when they are filled.
+    """
     polygons = {}
     for contour in filter(_is_closed, contours):
         numbers = contour.numbers("ContourData")
@@ -166,7 +172,7 @@ def _as_rt_utils_meant(polygons: list[Floats], layout: Layout) -> tuple[list[Flo
 
 
 def _sections(polygons: list[Floats], layout: Layout, is_xor: bool) -> tuple[list[Section], bool]:
-    """Fill a region's contours, and return whether any of them cross."""
+    """Fill an ROI's contours, and return one 2D mask for each plane, and whether any contours cross each other."""
     planes = _on_slices(polygons, layout)
     is_traced = bool(planes) and all(joins_centres(_in_pixels(found, affine)) for found, affine in planes)
     if not is_traced:
@@ -193,7 +199,10 @@ def _in_pixels(polygons: list[Floats], affine: Affine) -> list[Floats]:
 
 
 def _on_slices(polygons: list[Floats], layout: Layout) -> list[tuple[list[Floats], Affine]]:
-    """Group contours by the slices of the scan; return nothing unless each lies on one."""
+    """Group contours by the scan's slice that they lie on, and return each group with that slice's affine.
+
+    The result is empty if any contour lies on no slice.
+    """
     by_slice = defaultdict(list)
     for polygon in polygons:
         index = slice_at(polygon, layout)

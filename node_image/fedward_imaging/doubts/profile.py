@@ -46,9 +46,9 @@ def site_profile(features: Floats, patients: Sequence[str] | None = None) -> NDA
 
 
 def coarsened(tensor: Floats) -> NDArray[np.float32]:
-    """Reduce an older model's statistics of its training scans to rounded means and one variance.
+    """Reduce the feature means and full covariance in an older model's `tensor` to rounded means and one variance.
 
-    `tensor` holds a full covariance matrix. The result is padded with zeros to the same length.
+    These statistics describe the model's training scans. The result is padded with zeros to the length of `tensor`.
     """
     result = np.zeros(len(tensor), np.float32)
     if moments := _read_covariance(tensor):
@@ -100,9 +100,10 @@ class Profile:
 
 
 def _coarse_row(mean: Floats, variance: float) -> NDArray[np.float32]:
-    """Round feature means and their variance, and encode them as a row that the hub can average.
+    """Round the features' means and their common variance, and encode them as a vector that the hub can average.
 
-    The variance is rounded to a power of √2. The row holds mean squares, because variances cannot be averaged.
+    The variance is rounded to a power of √2. The vector holds means and mean squares, because the variances of several
+    sites cannot be averaged.
     """
     variance = 2 ** (round(2 * math.log2(max(variance, _LEAST_VARIANCE))) / 2)
     step = _STEP * math.sqrt(variance)

@@ -19,12 +19,13 @@ from fedward_protocol.datasets.labels import label_name
 
 @dataclass(slots=True)
 class Kind:
-    """Counts of an export's series that share a modality and description.
-
-    `drawn` counts those with contours. `volumes` has the echoes, time points and so on that a rule can select.
+    """A summary of the series in a DICOM export that have the same modality and series description.
 
     Attributes:
-        conditions: the values of further conditions of a rule, such as `view`.
+        series: the number of these series.
+        drawn: how many of them have contours in a SEG or RTSTRUCT.
+        volumes: the echoes, time points and so on that an import rule can select.
+        conditions: the values that occur for an import rule's other conditions, such as `view`.
     """
 
     series: int = 0
@@ -35,13 +36,16 @@ class Kind:
 
 @dataclass(slots=True)
 class Inventory:
-    """The kinds of series by modality and description, and the number of studies with each structure."""
+    """What a DICOM export holds: its series by modality and description, and how many studies have each structure."""
 
     kinds: dict[tuple[str, str], Kind] = field(default_factory=dict)
     structures: Counter[str] = field(default_factory=Counter)
 
     def leading_modalities(self) -> list[str]:
-        """Return the modality with the most drawn series, then the most series; several if they are level."""
+        """Return the modality that has the most series with contours; several if they tie.
+
+        Between modalities with equally many, ultrasound comes last, and otherwise the number of all series decides.
+        """
         counts: dict[str, tuple[int, int]] = {}
         for (modality, _), kind in sorted(self.kinds.items()):
             drawn, series = counts.get(modality, (0, 0))
@@ -52,7 +56,10 @@ class Inventory:
 
 
 def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False) -> Inventory:
-    """Count series and structures."""
+    """Count the studies' series by modality and description, and the studies that have each contoured structure.
+
+    With `with_volumes`, also list the echoes, time points and so on that an import rule can select.
+    """
     inventory = Inventory()
     for study in studies:
         drawn = {series.key for drawing in study.drawings for series in drawn_series(drawing, study)[0]}
@@ -69,7 +76,7 @@ def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False) -> I
 
 
 def with_channel(rules: Rules, modality: str) -> Rules:
-    """Add one channel for all series of a modality."""
+    """Return the import rules with a single channel, which accepts every series of this modality."""
     name = modality if re.fullmatch("[A-Z]{2}|PET|XRAY", modality) else "image"
     return rules.model_copy(update={"channels": {name: SeriesRule(modality=(literal(modality),))}})
 

@@ -35,7 +35,10 @@ class Placement:
 
 @lru_cache(maxsize=8)
 def sources_of(drawing: Drawing) -> dict[str, frozenset[Images]]:
-    """Return the source images of each contour or frame, by structure. This reads the drawing, and is slow."""
+    """Return, for each structure of a SEG or RTSTRUCT, the images that each of its contours or frames was drawn on.
+
+    This reads the whole file, and is slow.
+    """
     structures = read_structures(drawing.header)
     return {name: structures.drawn_on(name) for name in drawing.names}
 
@@ -46,11 +49,11 @@ def place(
     """Assign each structure of a SEG or RTSTRUCT to the volume of a case on which it was drawn.
 
     Args:
-        drawing: a drawing that belongs to the case.
-        stacks: the case's stacks from the series that the drawing belongs to.
-        others: further series that the drawing references.
-        has_rivals: the drawing references other cases too.
-        by_position: the rules accept contours from other images.
+        drawing: a SEG or RTSTRUCT file that belongs to the case.
+        stacks: the case's volumes from the series that the file belongs to.
+        others: further series that the file references.
+        has_rivals: the file references other cases too.
+        by_position: the import rules accept contours that were drawn on other images.
     """
     placement = Placement([[] for _ in stacks])
     is_plain = len(stacks) == 1 and not others and not _has_several_volumes(stacks[0])
@@ -140,9 +143,9 @@ class _Volumes:
         )
 
     def _whole_files(self) -> set[tuple[str, int]]:
-        """Return the first frames of files with several volumes.
+        """Return (SOP Instance UID, 0) for each multi-frame file that holds several volumes.
 
-        A reference without a frame number is read as the first frame, so these frames identify no volume.
+        A reference to such a file without a frame number is read as one to frame 0, so it identifies no single volume.
         """
         places: dict[str, set[Address]] = defaultdict(set)
         for found in self._addresses:

@@ -25,7 +25,10 @@ def reviewed_cases(
     *,
     has_classes: bool = False,
 ) -> Iterator[tuple[Case, Parts]]:
-    """Yield each case with its labels, which are empty if they cannot be used."""
+    """Yield each case of a DICOM export with the structures that make up its labels, and add doubts to `report`.
+
+    A case whose labels cannot be used is yielded without any.
+    """
     total = len(catalogue)
     people = people or People(rules, lambda *identifiers: ascii(identifiers))
     sequences = set()

@@ -1,4 +1,4 @@
-"""Import an export into a data set, or show what that would do."""
+"""Convert a DICOM export into a data set, or preview what the conversion would do."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ def preview(
 def _store_classes(
     table: HospitalTable | None, targets: list[str], cells: dict[str, Cells], output: Output, report: ImportReport
 ) -> None:
-    """Write the data set's table again, with the cells that it had and those that the hospital's table gives."""
+    """Rewrite the data set's table of classes, merging its present `cells` with those of the hospital's `table`."""
     subjects = output.subjects()
     state = output.state
     given: dict[str, Cells] = state.setting("cells") if cells else {}
@@ -140,7 +140,7 @@ def _store_classes(
 
 
 def _no_scans(catalogue: Catalogue, report: ImportReport) -> CannotImportError:
-    """Return the error for a source without scans, and report what it holds instead."""
+    """Return the error for a DICOM export without scans, and add the series and contours that it has to `report`."""
     for study in catalogue:
         for series in study.series:
             report.unused.add(series_place(series), series.why_no_scan)
@@ -152,7 +152,10 @@ def _no_scans(catalogue: Catalogue, report: ImportReport) -> CannotImportError:
 
 
 def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: ImportReport) -> Rules:
-    """Fill in channels and labels from the last import, else from the export."""
+    """Return the import rules with channels and labels filled in where `given` has none.
+
+    They are taken from the data set's last import, or else derived from the series and structures of the export.
+    """
     has_cases = any(state.records())
     earlier = Rules.model_validate(state.setting("rules") if has_cases else {})
     rules = given or earlier
@@ -276,7 +279,7 @@ def _remove_left_out(outdated: set[str], output: Output, report: ImportReport) -
 def _tasks(
     cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], predictions: set[str], report: ImportReport
 ) -> Iterator[Task]:
-    """Yield the cases that the data set does not yet hold in this form."""
+    """Yield a conversion task for each case that is new to the data set, or has changed since its last import."""
     seen = set()
     for case, parts in cases:
         record = output.record_of(case, parts)
@@ -308,9 +311,9 @@ def _tasks(
 
 
 def _is_part(record: ImportedCase, earlier: ImportedCase) -> bool:
-    """Return whether a case's new `record` only repeats part of its `earlier` import.
+    """Return whether a case in the new export, `record`, has only some of the files of its `earlier` import.
 
-    It then lacks some of the slices, SEGs or RTSTRUCTs.
+    That is so if it lacks some of the slices, SEGs or RTSTRUCTs.
     """
     if any(files < earlier.inputs.get(key, 0) for key, files in record.inputs.items()):
         return True

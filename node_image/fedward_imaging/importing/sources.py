@@ -23,7 +23,10 @@ OnProblem = Callable[[str, str], None]
 
 
 def export_of(path: Path) -> Path:
-    """Return the folder of a DICOMDIR, which only lists the files of a disc, or else the path itself."""
+    """Return the folder that contains `path` if that is a DICOMDIR file, and otherwise `path` itself.
+
+    A DICOMDIR holds no images. It only lists the files of a disc.
+    """
     return path.parent if path.stem.upper() == "DICOMDIR" and path.suffix != ".zip" and path.is_file() else path
 
 

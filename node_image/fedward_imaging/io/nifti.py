@@ -22,7 +22,7 @@ _CHUNK_VOXELS = 1 << 19
 
 
 def read_nifti(path: Path) -> ImageFile:
-    """Read a file; its sform takes precedence over its qform."""
+    """Read the voxels and geometry of a NIfTI, Analyze or MGH file. NIfTI's sform takes precedence over its qform."""
     stored: Any = nibabel.load(path)
     check_size(stored.shape)
     values = _read_voxels(stored)
@@ -39,7 +39,7 @@ def read_nifti(path: Path) -> ImageFile:
 
 
 def read_nifti_grid(path: Path) -> Grid:
-    """Read only the header."""
+    """Return the shape and affine of a NIfTI, Analyze or MGH file, without loading its voxels."""
     stored: Any = nibabel.load(path)
     _check_length(stored)
     unit = _unit(stored.header) if isinstance(stored.header, nibabel.Nifti1Header) else 1.0
@@ -53,7 +53,7 @@ def is_minc1(path: Path) -> bool:
 
 
 def read_minc1(path: Path) -> ImageFile:
-    """Read a file; time, which MINC stores first, becomes channels."""
+    """Read the voxels and geometry of a MINC 1 file. Its time points, if it has any, become channels."""
     stored: Any = nibabel.load(path)
     check_size(stored.shape)
     values = np.moveaxis(stored.get_fdata(dtype=np.float32), (-3, -2, -1), (0, 1, 2))
@@ -61,7 +61,7 @@ def read_minc1(path: Path) -> ImageFile:
 
 
 def read_minc1_grid(path: Path) -> Grid:
-    """Read only the header."""
+    """Return the shape and affine of a MINC 1 file, from its header."""
     stored: Any = nibabel.load(path)
     return Grid(tuple(map(int, stored.shape[-3:])), stored.affine)
 
@@ -88,7 +88,11 @@ def _check_length(stored: Any) -> None:
 
 
 def _read_voxels(stored: Any) -> NDArray[Any]:
-    """Read in chunks: nibabel holds two copies, fills all that a header claims, and stops before gzip's checksum."""
+    """Return the voxels of an image that nibabel has opened, reading them in chunks.
+
+    nibabel's own reader would hold two copies in memory, allocate whatever size the header claims, and stop before it
+    reaches gzip's checksum.
+    """
     proxy = stored.dataobj
     holder = stored.file_map["image"]
     count = math.prod(map(int, proxy.shape))

@@ -51,7 +51,10 @@ class Section:
 
 
 def draw_case(case: Listed[Any], plan: Plan, sections: Sequence[Section] = ()) -> tuple[Picture, ...]:
-    """Draw sections of a case, or else its middle slices. The scan is read again, at its own resolution."""
+    """Return captioned pictures of a case's slices `sections`, or of its middle slices if none are given.
+
+    The scan is read again, at its own resolution. The result is empty if it can no longer be read.
+    """
     channels = wanted_channels(plan.data)
     try:
         scan = read_case(case.folder, case.case, channels)
@@ -77,7 +80,7 @@ def draw_case(case: Listed[Any], plan: Plan, sections: Sequence[Section] = ()) -
 
 
 def _fits(section: Section, shape: tuple[int, ...]) -> bool:
-    """Return whether the scan still has the size that it had when it was prepared."""
+    """Return whether a slice's position and masks fit a scan of this shape; the file may have changed meanwhile."""
     in_plane = shape[: section.axis] + shape[section.axis + 1 :]
     return section.position < shape[section.axis] and all(mask.shape == in_plane for mask in section.masks)
 

@@ -1,4 +1,7 @@
-"""Read a hospital's declarations for a program that finds its cases by itself."""
+"""Read the patients, splits and exclusions that a hospital has declared for the cases of a data set.
+
+They are needed for a training program that lists its cases by itself.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,9 @@ _log = logging.getLogger(__name__)
 
 
 def read_declarations(root: Path, data: Data) -> Declarations:
-    """Return what a data set declares; nothing if its layout is one that only the program can read.
+    """Return the patients, splits, exclusions and opt-outs that the hospital has declared for a data set's cases.
+
+    The result has no cases if Fedward cannot read the folder's layout, which only the training program may know.
 
     Raises:
         RefusedError: the opt-outs cannot be read, or the data set's own split or `setAside` cannot be followed.

@@ -38,11 +38,11 @@ _MOST_DEVIATIONS = 4.0
 
 
 class Features(NamedTuple):
-    """The input of the head for one picture, in half precision.
+    """The features of one picture from which the linear head predicts, in half precision.
 
     Attributes:
-        tokens: (values, X / 8, Y / 8).
-        filters: (responses, X, Y).
+        tokens: DINOv2's patch tokens, as (values, X / 8, Y / 8).
+        filters: the responses of fixed filters for brightness and contrast, as (responses, X, Y).
     """
 
     tokens: torch.Tensor
@@ -129,7 +129,7 @@ class DINOv2Probe(SliceNetwork):
 
 
 def with_encoder(weights: str, **arguments: int) -> DINOv2Probe:
-    """Build the network of a bundle, given the file of its backbone."""
+    """Build a `DINOv2Probe`, and load its backbone from the safetensors file `weights`. Delivered bundles call this."""
     network = DINOv2Probe(**arguments)
     network.load_encoder(load_file(weights))
     return network

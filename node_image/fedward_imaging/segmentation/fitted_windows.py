@@ -1,4 +1,4 @@
-"""Where `training.fitWindows` applies a network: not to a blank margin, and in as few windows as possible.
+"""Choose the sliding windows of `training.fitWindows`: as few as possible, and none on a scan's blank margin.
 
 A delivered bundle contains a copy of this file, so it imports only PyTorch, MONAI and `window_sizes`.
 """

@@ -59,7 +59,7 @@ class Segmentation:
         values: if `is_exclusive`, (1, X, Y, Z) with 0 for the background and 1 for the first region; otherwise
             (bytes, X, Y, Z) with one bit for each region.
         is_exclusive: whether a voxel lies in one region at most.
-        soft_dice: the sums behind the confidence, by the index of a region.
+        soft_dice: the sums of probabilities from which a region's confidence is computed, by the region's index.
     """
 
     values: NDArray[Any]
@@ -67,7 +67,7 @@ class Segmentation:
     soft_dice: dict[int, SoftDice] = field(default_factory=lambda: defaultdict(SoftDice), compare=False)
 
     def confidences(self, regions: Sequence[str]) -> dict[str, float]:
-        """Return the confidence of each of `region_names`, from 0 to 1."""
+        """Return the network's confidence in each predicted region, from 0 to 1; `regions` names them in order."""
         return {region: self.soft_dice[index].confidence for index, region in enumerate(regions)}
 
     def mask(self, region: int) -> NDArray[np.bool_]:
@@ -171,7 +171,10 @@ def predict(network: torch.nn.Module, image: torch.Tensor, plan: Plan) -> NDArra
 
 
 def slices_of(image: torch.Tensor, plan: Plan) -> torch.Tensor:
-    """Return a prepared image as (slices, channels, A, B): in the plane of a slice network, and otherwise axial."""
+    """Return a preprocessed image as (slices, channels, A, B).
+
+    It is cut along the axis on which the plan's 2D network slices volumes, and for any other network axially.
+    """
     axis = slice_axis(plan)
     return image.movedim(-1 if axis is None else 1 + axis, 0)
 
@@ -188,7 +191,10 @@ def _windows_of(image: torch.Tensor, plan: Plan) -> Windows:
 
 
 def _reached_by(windows: Windows, shape: Sequence[int], origin: Origin) -> Box:
-    """Return the voxels of the scan that are interpolated from any window of a prepared image of this shape."""
+    """Return the box of the original scan whose predictions depend on any of the sliding windows.
+
+    The windows lie on the preprocessed image, which has this `shape`.
+    """
     if windows.box == whole(shape):
         return origin.box
     with_neighbours = tuple(slice(side.start - 1, side.stop + 1) for side in windows.box)
@@ -197,7 +203,7 @@ def _reached_by(windows: Windows, shape: Sequence[int], origin: Origin) -> Box:
 
 
 def _boxes(windows: Windows) -> Iterable[Box]:
-    """Return each sliding window; along an axis that is shorter than a window, one that is centred on it."""
+    """Return the box of each sliding window. Along an axis that is shorter than a window, the window is centred."""
     sides = []
     for side, size, overlap in zip(windows.box, windows.size, windows.overlap, strict=True):
         last = side.stop - size

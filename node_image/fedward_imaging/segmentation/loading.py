@@ -105,7 +105,10 @@ def load_batches(
 
 
 def _shared_bytes() -> int:
-    """Return what the workers may hold in shared memory. Half of it stays free, because crops differ in size."""
+    """Return how many bytes the data loader's workers may hold in shared memory.
+
+    That is at most half of the free space, because crops differ in size.
+    """
     try:
         return min(_PREFETCHED_BYTES, shutil.disk_usage(_SHARED_MEMORY).free // 2)
     except OSError:  # only Linux has that folder
@@ -135,7 +138,10 @@ def _shared(samples: Any) -> Any:
 def _completed(
     loaded: Iterator[Samples | None], sampler: Sampler, groups: Sequence[Sequence[Index]]
 ) -> Iterator[Samples]:
-    """Yield the samples of each group. Once shared memory has been full, this process loads the rest itself."""
+    """Yield the crops of each of `groups`, as the data loader's workers deliver them in `loaded`.
+
+    A worker delivers None if shared memory is full. The workers then end, and this process loads the remaining groups.
+    """
     done = 0
     for samples in loaded:
         if samples is None:

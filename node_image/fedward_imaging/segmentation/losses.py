@@ -24,7 +24,13 @@ _BLOCK_LOGITS = 2**23
 
 
 class _Sums(NamedTuple):
-    """Sums over voxels: for each region, of truth times prediction and of truth plus prediction; and of the errors."""
+    """The sums over voxels from which the loss is computed.
+
+    Attributes:
+        overlap: for each region, the sum of truth times prediction.
+        size: for each region, the sum of truth plus prediction.
+        error: the sum of the voxelwise loss.
+    """
 
     overlap: torch.Tensor
     size: torch.Tensor

@@ -15,9 +15,10 @@ from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, Te
 
 
 def chosen_regions(plan: Plan, votes: Sequence[float]) -> list[str]:
-    """Return the regions of which only the largest connected component is kept.
+    """Return the regions for which the sites have voted to keep only the largest connected component.
 
-    `votes` has the sites' averaged vote for each region in `training.largestComponent`.
+    Each site votes by whether that helps on its validation cases. `votes` has the sites' mean vote for each region in
+    `training.largestComponent`.
     """
     regions = plan.training.largest_component or ()
     return [region for region, vote in zip(regions, votes, strict=True) if vote > LEAST_MAJORITY]

@@ -46,7 +46,7 @@ _MEASURES: dict[str, Callable[[_Region], float]] = {
 
 
 def score(names: Sequence[str], truth: Mask, prediction: Mask, spacing: Sequence[float]) -> dict[str, float]:
-    """Score one case from stacked masks (regions, X, Y, Z); see `score_regions`."""
+    """Return the Dice and HD95 scores of one case, given its true and predicted masks as (regions, X, Y, Z)."""
     return score_regions(names, zip(names, truth, prediction, strict=True), spacing)
 
 

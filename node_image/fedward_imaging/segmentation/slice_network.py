@@ -70,7 +70,10 @@ class SliceNetwork(nn.Module, ABC):
         return (logits + self._segment_slices(images.flip(axis)).flip(axis)) / 2
 
     def __prepare_scriptable__(self) -> nn.Module:
-        """Give `torch.jit.script` a trace for prediction, which takes any size; it cannot compile these classes."""
+        """Return a traced copy of the network in evaluation mode, which `torch.jit.script` then uses in its place.
+
+        TorchScript cannot compile this class itself. The traced copy accepts images of any size.
+        """
         network = copy.deepcopy(self).eval()
         kernel = self.encoder.state_dict()[self.first_kernel]
         size = [2 * SIZE_MULTIPLE] * (2 if self.slice_axis is None else 3)

@@ -49,7 +49,7 @@ def evaluate(
 
 
 def limits_of(network: torch.nn.Module, plan: Plan) -> Limits:
-    """Return the limits for doubtful predictions that are stored in a network's buffers."""
+    """Return the limits beyond which a prediction is flagged as doubtful. They are stored in the network's buffers."""
     return Limits.read(read_profiles(network).get(VALIDATION_PROFILE), region_names(plan.data))
 
 
@@ -182,7 +182,10 @@ def score_segmentation(
     plan: Plan,
     excess: Excess | None = None,
 ) -> dict[str, float]:
-    """Return the metrics of a prediction against a case's labels, `truth` and `parts` from `label_parts`.
+    """Return the metrics, such as Dice and HD95, of the prediction `found` against a case's labels.
+
+    `truth` gives each voxel a code. The table `parts` (codes, regions) says for each code whether its voxels are
+    outside a region, inside it, or unknown. `label_parts` computes both.
 
     Regions that the site does not draw, and voxels that are marked to be ignored, do not count. `excess` records the
     predicted regions that are far too large or have far too many pieces.
@@ -219,15 +222,18 @@ def _has_no_surface(truth: NDArray[Any], parts: NDArray[np.uint8]) -> bool:
 
 
 def compare(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> tuple[Any, Any]:
-    """Return true and predicted regions (regions, X, Y, Z) on the prepared grid, without the voxels to ignore."""
+    """Segment a preprocessed case, and return its true and its predicted masks (regions, X, Y, Z) on that grid.
+
+    Voxels whose true label is unknown are false in both.
+    """
     regions = case["parts"].T[:, case["label"][0].long()].numpy()
     return regions == INSIDE, predict(network, case["image"], plan) & (regions != UNKNOWN)
 
 
 def _voxels(parts: NDArray[Any], is_wanted: Mask) -> Mask:
-    """Return the mask of the voxels whose value in the map `parts` is flagged in `is_wanted`.
+    """Return `is_wanted[parts]`: the mask of the voxels whose value in the integer map `parts` is wanted.
 
-    Few values are flagged, so comparing with each is many times faster than a lookup table.
+    Few values are wanted, so comparing with each of them is many times faster than indexing.
     """
     mask = np.zeros(parts.shape, bool)
     for part in np.flatnonzero(is_wanted).tolist():

@@ -1,4 +1,7 @@
-"""Compare where the pictures of sites are bright. The patterns stay on the machine that has the folders."""
+"""Compare the sites' 2D images by where they are bright and dark on average.
+
+These brightness patterns do not leave the machine that has the data sets.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ def pattern_of(scan: Scan) -> Pattern | None:
 
 
 def mean_pattern(patterns: Sequence[Pattern | None]) -> tuple[float, ...]:
-    """Return the mean of a site's patterns, or nothing if it has none."""
+    """Return the mean of the coarse brightness grids of a site's pictures; empty if no picture has one."""
     found = [pattern for pattern in patterns if pattern is not None]
     return tuple(np.mean(found, axis=0).tolist()) if found else ()
 

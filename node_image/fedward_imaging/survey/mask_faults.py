@@ -40,7 +40,10 @@ _Drawn = Sequence[tuple[MeasuredCase, Drawing]]
 def mask_faults(
     labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase], *, skips_slices: bool = False
 ) -> Iterator[Notice]:
-    """Check the labels that are to be learnt, in cases that are in the order of their names."""
+    """Yield warnings about masks that look faulty, such as unfilled outlines or labels on blank parts of a scan.
+
+    Only `labels` are checked. `cases` must be sorted by name.
+    """
     drawn = {
         label: [(case, case.measurement.drawings[label]) for case in cases if label in case.measurement.drawings]
         for label in labels
@@ -86,7 +89,10 @@ def _about(cases: Mapping[str, list[str]], code: NoticeCode, message: str, remed
 
 
 def _unusual(drawn: _Drawn, channels: Sequence[str]) -> list[str]:
-    """Return the cases in which a label has lost its usual contrast, or has other Hounsfield units."""
+    """Return the names of the cases in which the tissue under one label looks different from that in the others.
+
+    It either no longer stands out from its surroundings or, in a CT, has very different Hounsfield units.
+    """
     drawn = [(case, drawing) for case, drawing in drawn if drawing.medians and drawing.blank_share <= _MOST_IN_BLANKS]
     if drawn:  # a label has no contrast in a missing channel, so only cases with the same channels are compared
         usual = mode(case.lacks for case, _ in drawn)
@@ -103,9 +109,10 @@ def _unusual(drawn: _Drawn, channels: Sequence[str]) -> list[str]:
 
 
 def _has_lost_contrast(contrasts: NDArray[np.float64]) -> NDArray[np.bool_]:
-    """Return for each case whether a label that usually stands out from its surroundings does so in no channel.
+    """Return for each case whether a label that usually stands out from its surroundings fails to in every channel.
 
-    `contrasts` is (cases, channels).
+    `contrasts` (cases, channels) is positive where the label is brighter than its surroundings, and negative where it
+    is darker.
     """
     usual = np.median(contrasts, axis=0)
     channel = np.abs(usual).argmax()

@@ -41,7 +41,10 @@ _Cases = Sequence[MeasuredCase]
 
 
 def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str], cases: _Cases) -> list[Notice]:
-    """Check intensities, labels and spacing of cases that are all 2D or all 3D; `targets` are the labels to learn."""
+    """Return warnings about implausible intensities, masks, spacings and sizes of a data set's cases.
+
+    The cases must be all 2D or all 3D. `targets` are the labels that the model is to learn.
+    """
     if not cases:
         return []
     notices = [notice for index, name in enumerate(channels) for notice in _intensities(name, index, cases)]
@@ -127,7 +130,7 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
 
 
 def _coverage(cases: _Cases) -> Iterator[Notice]:
-    """Find cases that a label mostly covers, although it is small in the others."""
+    """Warn about cases in which a label covers most of the scan, although it is small in the other cases."""
     if len(cases) < _FEWEST_TO_COMPARE or not len(cases[0].measurement.voxels):
         return
     shares = np.array([case.measurement.voxels / _size_in_voxels(case.measurement) for case in cases])

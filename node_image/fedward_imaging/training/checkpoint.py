@@ -18,7 +18,9 @@ _log = logging.getLogger(__name__)
 
 
 class Checkpoint:
-    """The state of a round, from which a killed program continues. A stored state with another key is ignored.
+    """A file with a round's training state, from which the program continues after it was killed.
+
+    A stored state is ignored if it was saved under another `key`.
 
     Args:
         path: the file.

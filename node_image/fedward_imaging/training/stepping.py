@@ -172,7 +172,10 @@ class Stepper:
         return None
 
     def step_along(self, number: int, set_gradient: Callable[[], None]) -> None:
-        """Take the round's step of this number along the gradient that a function sets, such as a private one."""
+        """Take one optimiser step with a gradient that the function `set_gradient` stores in the parameters.
+
+        This serves gradients with differential privacy. `number` is the step's number in the round, from 1.
+        """
         self._begin(number)
         set_gradient()
         self._optimizer.step()

@@ -29,7 +29,10 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 
 class CohortStore:
-    """The folder `cohorts` of a gateway's state. A job has a `.job.json` and, once fixed, a `.members.json`."""
+    """The files in which a gateway stores the jobs' cohorts, in the folder `cohorts` of its state.
+
+    Each job has a `.job.json` that describes the job. Once its cohort is fixed, a `.members.json` lists the cases.
+    """
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "cohorts"
@@ -54,7 +57,10 @@ class CohortStore:
         write_file(self._path(job, "members"), cohort.to_json())
 
     def change_cohort(self, job: str, change: Callable[[Cohort], Cohort]) -> None:
-        """Replace a cohort under a lock, because an erasure runs in a process of its own."""
+        """Replace a job's stored cohort by `change(cohort)`.
+
+        A file lock is held meanwhile, because the erasure of a patient changes cohorts from another process.
+        """
         with (self._folder / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             self.write_cohort(job, change(self.cohort(job)))
@@ -73,9 +79,9 @@ class CohortStore:
         return datetime.fromtimestamp(self._path(job, "job").stat().st_mtime, UTC)
 
     def patients_with(self, pseudonyms: Collection[str]) -> dict[str, set[str]]:
-        """Return, by job uid, the patients whom these patient or case pseudonyms identify.
+        """Return, by job uid, the patients in the job's cohort whom these patient or case pseudonyms identify.
 
-        The jobs of one data set are searched together.
+        A pseudonym is looked up in the cohorts of all jobs on the same data set together.
         """
         records = self.records()
         found: dict[str, set[str]] = {}
@@ -124,10 +130,10 @@ class Cohorts:
             return await asyncio.to_thread(self._read, token, initial, ancestors)
 
     async def keep(self, token: JobToken, chunks: AsyncIterable[pb.Chunk]) -> None:
-        """Store the cohort that a trainer has found.
+        """Store the cohort that a trainer uploads in `chunks`, after recording any change in the audit log.
 
         Raises:
-            RefusedError: it is too large, no cohort, or has other members than the fixed one.
+            RefusedError: the upload is too large, is not a cohort, or does not follow the job's fixed cohort.
         """
         cohort = await _receive(chunks)
         async with self._writing:
@@ -164,10 +170,12 @@ class Cohorts:
         self._announced[token.job.uid] = validation_cases
 
     def cap_counts(self, received: Report, token: JobToken, part: Part = "validation") -> None:
-        """Cap the count of each mean at the number of cases in a split, in place. The means keep their values.
+        """Lower each metric's count in a trainer's message to at most the number of cases in the split `part`.
 
-        A count of labels or voxels would otherwise pass `minCases`. A program may cut a validation case into slices,
-        so the number that it has announced is accepted too. Scores of single cases count their own patients.
+        The message is changed in place, and the means keep their values. Without this, a program that counts labels or
+        voxels would pass the check of `minCases` with too few patients. A program may cut a validation case into
+        slices, so the number of cases that it reported when it connected is accepted too. Messages with statistics of
+        single cases stay as they are, because they count their own patients.
         """
         announced = self._announced_in(token, part)
         most = max(self._size(token, part).cases, announced)
@@ -183,9 +191,10 @@ class Cohorts:
                 mean.count = count
 
     def min_count(self, token: JobToken, part: Part = "validation", received: Report | None = None) -> int:
-        """Return the policy's `minCases` in the unit in which the trainer counts a split: patients, cases or slices.
+        """Return the smallest count with which a score of the split `part` may leave the site.
 
-        `received` is the trainer's message with scores. Its numbers of patients are trusted up to the cohort's.
+        This is the policy's `minCases`, converted into what the trainer counts: patients, cases or slices. `received`
+        is the trainer's message with scores. Its numbers of patients are trusted only up to the number in the cohort.
         """
         size = self._size(token, part)
         if received is None or not (received.summaries.moments or received.summaries.histograms):
@@ -203,7 +212,7 @@ class Cohorts:
         self._departures.hide(received, leaving, token, part, self._size(token, part))
 
     def note_use(self, token: JobToken) -> None:
-        """Remember that a job still runs, so that its period of retention has not begun."""
+        """Record that a job is still running. The retention period of its data begins only after its last use."""
         self._store.note_use(token.job.uid)
 
     def note_model(self, token: JobToken, model: pb.ModelRef) -> None:

@@ -42,7 +42,7 @@ _CONFIRMED_WITHIN_S = 600.0
 
 
 def find_problems(paths: Paths) -> list[str]:
-    """Return everything that keeps results from leaving, each with its remedy."""
+    """Return each problem that stops the gateway from sending results, such as a damaged audit log, with its remedy."""
     ledger = paths.ledger()
     certificate, now = CertificateFolder(paths.tls).current(), datetime.now(UTC)
     problems = [find_problem(certificate, {"state": paths.state}, now)]
@@ -56,7 +56,9 @@ def find_problems(paths: Paths) -> list[str]:
 
 
 def begin_chain(paths: Paths, digest: str, decision: Facts) -> Facts:
-    """Replace an archived audit log by a new one whose first record identifies the old one; return that record's facts.
+    """Delete the audit log, of which a copy has been archived, and begin a new one.
+
+    The new log's first record identifies the old log. The fields of that record are returned.
 
     Args:
         paths: the folders of a gateway that is paused.
@@ -102,12 +104,12 @@ def settle(
     Args:
         paths: the folders of a gateway that is paused.
         copies: folders with exports and archives of the site's log.
-        successors: the new name of each data set that has left the policy; None if its patients are offered no more.
+        successors: the new name of each data set that has left the policy; None if it is no longer offered.
         decision: who does this, and why.
         accept_loss: go on although a part of the log, or the key of pseudonyms, is lost.
 
     Returns:
-        The facts of the record `settled`.
+        The fields of the `settled` record that is appended to the audit log.
 
     Raises:
         ValueError: something is missing; the message has the remedy.
@@ -152,7 +154,10 @@ def settle(
 
 
 def _charge(paths: Paths, logs: Sequence[Path]) -> Facts:
-    """Charge what the logs record and the ledger lacks; return the number of rounds by data set."""
+    """Add to the privacy ledger what these audit logs record as sent and the ledger lacks.
+
+    Return the number of added rounds for each data set.
+    """
     ledger = paths.ledger()
     missing = find_uncharged(ledger, chain.from_iterable(map(sealed_records, logs)))
     Policies(paths.state).remember(each.dataset for each in missing)
@@ -178,7 +183,7 @@ def _check_names(paths: Paths, successors: Mapping[str, str | None], copies: Seq
 
 
 def _find_continuation(log: Path, copies: Sequence[Path]) -> Path | None:
-    """Return the newest intact copy that contains all of the log and more."""
+    """Return the newest intact one of `copies` that has all records of the audit log `log` and later ones; or None."""
     own = verify(log)
     verdicts = {copy: verify(copy, own.head) for copy in copies}
     ends = {copy: each.last for copy, each in verdicts.items() if each.is_intact and each.last}
@@ -229,7 +234,10 @@ def _run(chosen: argparse.Namespace, paths: Paths) -> Facts:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """End standard output with a line of JSON: the `recorded` facts and the `problems` that remain."""
+    """Run the action `status`, `archive` or `settle`, and return the exit code.
+
+    The output ends with a line of JSON: what was `recorded` in the audit log, and the `problems` that remain.
+    """
     parser = argparse.ArgumentParser(prog="fedward_node.gateway.maintenance", description=__doc__)
     for name in ("state", "audit", "tls", "operator_key"):
         parser.add_argument(name, type=Path, help="as for the gateway")

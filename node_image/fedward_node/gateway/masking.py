@@ -85,10 +85,10 @@ class MaskedUpdate:
 
 
 class Masking:
-    """Takes part in secure aggregation.
+    """The gateway's side of secure aggregation: it answers the hub's steps, and masks the site's updates.
 
     Args:
-        folder: for the secrets of open rounds.
+        folder: where the site's secret keys for the current rounds are stored.
         certificate: returns the site's current certificate.
     """
 
@@ -147,7 +147,10 @@ class Masking:
     def mask(
         self, token: JobToken, plan: Plan, header: pb.UpdateHeader, update: BlockSource, model: Layout
     ) -> MaskedUpdate:
-        """Return an update that is masked while it is read; `model` is the layout of the trained model."""
+        """Wrap an update so that reading it gives its values masked for secure aggregation.
+
+        `model` has the names and shapes of the model's tensors.
+        """
         state = _read(self._path(token, header.round))
         site = _Site(token.site, plan, token.attempt, header.round, state, self._certificate())
         ranges = pb.MaskingStep.FromString(state.steps[Step.MASK]).exponents
@@ -239,7 +242,7 @@ class _Site:
         self._context = secagg.round_context(plan, attempt, round_number)
 
     def post(self, step: pb.MaskingStep) -> bytes:
-        """Check a step and return the answer.
+        """Check the hub's message for one step of secure aggregation, and return this site's serialised answer.
 
         Raises:
             ValueError, KeyError, InvalidSignature, InvalidTag, DecodeError: the step is not what it should be.
@@ -269,7 +272,10 @@ class _Site:
                 raise ValueError("unknown step")
 
     def masks(self, model_digest: bytes, ranges: Sequence[int]) -> list[secagg.Mask]:
-        """Return the masks of this site's update, which cancel out only among sites with the same model and ranges."""
+        """Return the random masks that secure aggregation adds to this site's update: its own, and one for each peer.
+
+        Two sites' masks cancel out only if both use the same `model_digest` and the same fixed-point `ranges`.
+        """
         keys = self._keys()
         others = {site: keys[site].mask_key for site in self._state.received(Step.MASK)}
         own = secagg.Mask(secagg.derive(self._state.seed, self._context))
@@ -326,11 +332,14 @@ class _Site:
             return keys
 
     def _keys(self) -> dict[str, pb.MaskingKeys]:
-        """Return the keys of the round's sites, which were checked when they came."""
+        """Return the public keys of the sites in this round, by site. Their signatures were verified on arrival."""
         return {site: pb.MaskingKeys.FromString(post) for site, post in self._state.received(Step.SHARE_KEYS).items()}
 
     def _share(self, keys: Mapping[str, pb.MaskingKeys]) -> bytes:
-        """Split the site's secrets, and encrypt each share for its site."""
+        """Split this site's mask key and seed into secret shares, and encrypt each share for the site that receives it.
+
+        A quorum of the shares can restore the secrets.
+        """
         threshold, sites = self._plan.rounds.quorum, self._plan.sites
         parts = zip(
             secagg.split(self._state.mask_key, threshold, len(sites)),

@@ -17,7 +17,10 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 
 def copy_ledger(connection: sqlite3.Connection) -> None:
-    """Move the rows of version 1 from the table `release_1` into the current tables, in the caller's transaction."""
+    """Convert a privacy ledger of schema version 1: copy its table `release_1` into the current tables, and drop it.
+
+    This runs in the caller's transaction.
+    """
     connection.execute(
         "INSERT INTO release SELECT dataset, "
         "job || '/' || attempt || '/' || round || '/' || lower(hex(raw)) || '/' || lower(hex(released)), "
@@ -35,7 +38,10 @@ def copy_ledger(connection: sqlite3.Connection) -> None:
 
 
 def adopt_expiries(plans: Path) -> None:
-    """Move each plan's expiry from a file of its own to the plan's modification time."""
+    """Convert the `.expires` files that the first release stored beside each plan in the folder `plans`.
+
+    The time in such a file becomes the modification time of the plan's file, and the `.expires` file is deleted.
+    """
     for record in plans.glob("*.expires"):
         expires = datetime.fromisoformat(record.read_text()).timestamp()
         with suppress(FileNotFoundError):

@@ -21,10 +21,10 @@ from fedward_protocol.stripped_copies import digests_of_copies
 
 
 def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
-    """Return the jobs and splits that have used a patient, and the jobs that continued a model trained on them.
+    """Return the jobs and splits that have used a patient, and the jobs that continued a model trained on the patient.
 
-    The result also has the digests of the site's stripped copies of models, and the ids of the keys from which the
-    cohorts' pseudonyms were derived.
+    Under "stripped", the result also has the digests of the site's model copies from which statistics were removed.
+    Under "keys", it has the ids of the keys from which the cohorts' pseudonyms were derived.
     """
     store = CohortStore(state)
     records = store.records()
@@ -99,9 +99,10 @@ def _other_job(text: str) -> StoredJob:
 
 
 def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[str]) -> dict[str, float | None]:
-    """Return a data set's spent ε for "updates" and for "patients".
+    """Return the ε that a data set has spent: "updates" for the gateway's noise, and "patients" for a single patient.
 
-    Once an update has left without the respective guarantee, the first is None and the second is infinite.
+    "updates" is None once an update has left without a guarantee from the gateway's noise. "patients" is infinite once
+    an update has left without a guarantee for single patients.
     """
     ledger = Ledger(state / "ledger.db")
     is_unbounded = ledger.has_unbounded_updates(dataset, same_patients)
@@ -110,7 +111,7 @@ def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[st
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Write JSON to standard output, and return the exit code."""
+    """Answer the question `patient`, `copies` or `spent` as JSON on standard output, and return the exit code."""
     parser = argparse.ArgumentParser(prog="fedward_node.gateway.records", description=__doc__)
     parser.add_argument("state", type=Path, help="the gateway's state folder")
     questions = parser.add_subparsers(dest="question", required=True)

@@ -338,7 +338,7 @@ class Session:
         return message.hello
 
     async def _decline(self, hello: pb.Hello, stub: FederationAsyncStub, refused: RefusedError) -> NoReturn:
-        """Report to the hub why the site cannot take part any longer, and raise the reason."""
+        """Tell the hub that this site fails the job because of `refused`, audit that, and raise the error."""
         await self._audit.write("failure", self._token, reason=refused.reason)
         failure = egress.failure(rpc.to_message(refused))
         async for _ in stub.Attend(iter([pb.SiteMessage(hello=hello), pb.SiteMessage(failure=failure)])):

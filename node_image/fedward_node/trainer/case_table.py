@@ -17,9 +17,10 @@ _ERROR = "label_error"
 
 
 def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation, findings: Sequence[Finding] = ()) -> bytes:
-    """Return the cases of all splits as CSV, the most doubtful label first.
+    """Return a CSV table with the scores of each case in all splits, the worst case first.
 
-    Without a check of labels, they are ordered by a classifier's error, the job's metric or the most relevant one.
+    Cases whose labels are doubted in `findings` come first. The others are sorted by a classifier's error, or else by
+    the job's metric or the most relevant one that they have.
     """
     rows = [row for split, scores in splits.items() for row in _rows(split, scores)]
     columns = list(dict.fromkeys(name for row in rows for name in row))

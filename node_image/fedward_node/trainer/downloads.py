@@ -28,10 +28,12 @@ def part_of(path: Path) -> Path:
 
 
 async def download(model: pb.ModelRef, path: Path, encoding: Encoding, fetch: Fetch) -> None:
-    """Download the model to `path`, and delete all other files of its folder, where files are named by digest.
+    """Download a global model to `path`, as deltas to an earlier model on disk if possible, and otherwise whole.
+
+    All other files in the folder of `path` are deleted. Files there are named by their digest.
 
     Raises:
-        RefusedError: as `fetch`.
+        RefusedError: `fetch` has raised it for the whole model.
     """
     if patches := _missing_patches(model, path):
         _delete_all_but(path.parent, [patches[0].base, *(patch.digest for patch in patches)])
@@ -44,9 +46,9 @@ async def download(model: pb.ModelRef, path: Path, encoding: Encoding, fetch: Fe
 
 
 def _missing_patches(model: pb.ModelRef, path: Path) -> Sequence[pb.Patch]:
-    """Return the patches that lead from the newest usable model on disk to `model`; empty if there is none.
+    """Return the deltas that lead from the newest usable model on disk to `model`; empty if there is no such model.
 
-    A partly downloaded model is usable if it has more bytes than those patches.
+    A partly downloaded model is usable if more of its bytes are on disk than those deltas have.
     """
     if not path.exists():
         for first in reversed(range(len(model.patches))):

@@ -19,9 +19,10 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 
 def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
-    """Yield the files with scores and pictures of the selected patients, each with the function that erases these.
+    """Yield the files in a trainer's state folder that hold scores or pictures of the selected patients.
 
-    They can be erased while the training program waits for a task.
+    Each comes with a function that erases the patients' data from it. That is safe while the training program waits for
+    its next task.
     """
     for path in sorted([*state.glob("scores/*/*"), *state.glob("**/program/scores.json")]):
         yield from _in_scores(path, selection)
@@ -43,9 +44,10 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
 
 
 def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
-    """Yield every file with data of the selected patients in a stopped trainer's state folder, ready to be erased.
+    """Yield every file in a stopped trainer's state folder that holds data of the selected patients.
 
-    Unlike `copies_of_results`, this includes cached features and the fingerprints of scans in the cohort.
+    Each comes with a function that erases these data. Besides scores and pictures, this includes cached features and
+    the scans' fingerprints in the cohort.
     """
     yield from copies_of_results(state, selection)
     if selection.patients:

@@ -40,7 +40,11 @@ class Handover:
         self._backoff = backoff
 
     async def run(self, finish: pb.Finish, evaluations: Mapping[str, pb.Evaluation | None], table: Path | None) -> None:
-        """Send local layers, the delivered model's evaluations by split, and its table of single cases."""
+        """Send the gateway those of the site's files that it requests in `finish`, to store with the delivered model.
+
+        They can be the layers in `model.local`, the model's `evaluations` by split, the `table` of each case's scores,
+        and the findings about doubtful labels.
+        """
         delivered = finish.model.round
         try:
             if LOCAL in finish.kept_files:

@@ -28,7 +28,7 @@ _LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked")
 
 
 class Record(Resource):
-    """The content of the annotation."""
+    """What the operator copies into a FederatedJob's annotation, so that the job can be restored from a backup."""
 
     model_config = ConfigDict(extra="ignore")
 

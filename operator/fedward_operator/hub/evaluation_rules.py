@@ -19,7 +19,7 @@ Conflict = tuple[tuple[str, ...], str]
 
 
 def site_conflicts(spec: FederatedJobSpec, sites: Sequence[str]) -> Iterator[Conflict]:
-    """Check the external sites against the selected ones."""
+    """Yield a conflict if `evaluation.externalSites` names a site outside the job's `sites`, or all of them."""
     external = set(spec.evaluation.external_sites or ())
     if strangers := sorted(external - set(sites)):
         yield _EXTERNAL, f"names {', '.join(strangers)}; select each external site in spec.sites too"
@@ -28,7 +28,7 @@ def site_conflicts(spec: FederatedJobSpec, sites: Sequence[str]) -> Iterator[Con
 
 
 def initial_model_conflicts(spec: FederatedJobSpec, trained_by: Collection[str]) -> Iterator[Conflict]:
-    """Check the external sites against those that trained the weights of `model.initial`."""
+    """Yield a conflict for each external site whose patients trained `model.initial`, according to `trained_by`."""
     for site in spec.evaluation.external_sites or ():
         if site in trained_by:
             remedy = "make it an ordinary site, which scores only its held-out patients"
@@ -36,7 +36,10 @@ def initial_model_conflicts(spec: FederatedJobSpec, trained_by: Collection[str])
 
 
 def channel_conflicts(spec: FederatedJobSpec, statistics: Mapping[str, Statistics]) -> Iterator[Conflict]:
-    """Check that each external site with statistics has the sequences without which it could score no case."""
+    """Yield a conflict for each external site that could score no case, because it lacks channels that the job needs.
+
+    Only the sites in `statistics` can be checked.
+    """
     modalities = spec.data.modalities
     for site in sorted(statistics.keys() & set(spec.evaluation.external_sites or ())):
         lacking = lacking_channels(statistics[site], modalities) if len(modalities) > 1 else []
@@ -50,7 +53,10 @@ def channel_conflicts(spec: FederatedJobSpec, statistics: Mapping[str, Statistic
 
 
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
-    """Check test split, external sites, training alone and subgroups against the rest of the job."""
+    """Yield the field and message of each evaluation setting that contradicts the rest of the job.
+
+    This covers `data.testFraction`, and `externalSites`, `trainAlone` and `subgroups` of `evaluation`.
+    """
     fraction = spec.data.test_fraction
     if spec.evaluation.external_sites and spec.model.local:
         yield _EXTERNAL, "a site that does not train has no values for model.local; remove one of the two"

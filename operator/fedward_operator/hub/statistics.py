@@ -22,7 +22,10 @@ _UNREADABLE = "this hub cannot read the statistics, so upgrade it"
 
 @dataclass(frozen=True, slots=True)
 class SharedData:
-    """By site: the statistics and warnings of one data set, or what to do about missing statistics."""
+    """What the sites have shared about one data set: `statistics` and `warnings`, each by site.
+
+    For a site whose statistics are missing, `remedies` says how to get them.
+    """
 
     statistics: dict[str, Statistics] = field(default_factory=dict)
     warnings: dict[str, Mapping[str, int]] = field(default_factory=dict)
@@ -55,7 +58,7 @@ class SharedData:
 
 
 def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> SharedData:
-    """Collect what the last heartbeat of each site has about a data set."""
+    """Collect the statistics and warnings about a data set from each site's last heartbeat to the hub."""
     shared = SharedData()
     for site, heartbeat in heartbeats.items():
         found = _published(dataset, heartbeat)

@@ -153,7 +153,7 @@ def inherited_task(choices: Sequence[Mapping[str, str]]) -> str | None:
 
 
 def with_inherited_task(spec: FederatedJobSpec, task: str | None) -> FederatedJobSpec:
-    """Return the spec with the result of `inherited_task`, unless it names a task itself."""
+    """Return the spec with `model.task` set to `task`, the task of `model.initial`, unless the spec names its own."""
     if spec.model.task or task not in TASKS:
         return spec
     return spec.model_copy(update={"model": spec.model.model_copy(update={"task": task})})
@@ -188,7 +188,10 @@ def _note_on_score(seen: Observed) -> str:
 
 
 def _model(progress: pb.JobStatus | None) -> Status | None:
-    """Return the best model, or the last one if no metric compares them."""
+    """Return the round, digest, score and thresholds of the best model so far, for the job's status.
+
+    If no metric selects a best model, the latest one is described. The result is None while there is no model.
+    """
     if progress is None:
         return None
     model = progress.best if progress.HasField("best") else progress.latest
@@ -256,7 +259,10 @@ def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.
 
 
 def _crash(stage: Stage, before: Status, progress: pb.SiteStatus | None) -> str | None:
-    """Return where a site's program failed. It outlasts the aggregator of a job that has ended."""
+    """Return where in its code a site's training program crashed, as the aggregator reports it in `progress`.
+
+    Once the job has ended and its aggregator is gone, the value from the previous status, `before`, is kept.
+    """
     if progress is not None:
         return progress.crash or None
     return before.get("crash") if stage in ENDED else None

@@ -13,7 +13,9 @@ CONDITION = "UpdatesDoubtful"
 
 
 def updates_condition(progress: pb.JobStatus | None, before: Mapping[str, Any]) -> Finding | None:
-    """Return the condition, which outlasts the aggregator; None while no site is named.
+    """Return the job's condition that names the sites with unusual updates; None if there is no such site.
+
+    Without `progress`, as after the aggregator has ended, the condition in the previous status `before` is kept.
 
     It is never false, because updates of usual length and direction can still be wrong.
     """

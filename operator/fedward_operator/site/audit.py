@@ -61,7 +61,7 @@ class _Queued:
 
 
 class Backlog:
-    """Keeps the events that wait for the gateway across restarts of the operator."""
+    """Stores the audit events that the gateway has not received yet in a Secret, so that a restart loses none."""
 
     def __init__(self, secrets: SecretStore) -> None:
         self._secrets = secrets
@@ -130,7 +130,10 @@ class AuditTrail:
         self._add(_event("erased", _about(job) | {"cause": cause, "volume": True}, claim_uid))
 
     def record_policies(self, policies: Iterable[PolicyView], accepted: Iterable[str]) -> None:
-        """Queue the site's whole policy and its accepted network policies. The gateway records each change once."""
+        """Queue an audit event with the site's policies and the names of the NetworkPolicies that it has `accepted`.
+
+        Nothing is queued if they are the same as in the last call.
+        """
         facts: dict[str, JsonValue] = {
             "policies": [
                 {"name": each.name, "uid": each.uid, "generation": each.generation, "spec": dict(each.spec)}
@@ -153,11 +156,11 @@ class AuditTrail:
             self._add(self._queued_retention)
 
     def released(self, shared: Mapping[str, SharedDataset]) -> dict[str, SharedDataset]:
-        """Return the datasets as the hub may receive them: in full once audited, and until then only by name.
+        """Return the data sets' statistics in the form in which the hub may receive them now.
 
-        Content that is not in the audit log yet is queued for it.
-
-        The hub receives the same again with every heartbeat, so it is recorded when it changes, and once a day.
+        A data set's statistics are returned only once they are in the audit log. Until then they are queued for the
+        log, and only the data set's name is returned. The hub receives the same statistics with every heartbeat, so
+        they are logged when they change, and once a day.
         """
         if self._send is None:
             return dict(shared)
@@ -236,7 +239,11 @@ def gateway_sender(address: str, secrets: SecretStore, key: Ed25519PrivateKey, s
 
 
 def _decision(job: SiteJobView, admitted: Mapping[str, Any], before: SiteEvent | None) -> SiteEvent | None:
-    """Return the last decision of a person, by the job's status."""
+    """Return the audit event for a person's latest decision about a job, such as approving or declining it.
+
+    `admitted` is the job's condition Admitted. `before` is the previous such event, which is returned if there is no
+    newer one.
+    """
     was_approved = before is not None and before.event == "approved"
     if admitted.get("reason") == reasons.DECLINED:
         if not job.decliner and job.was_declined and before is None:
@@ -261,7 +268,7 @@ def _decision(job: SiteJobView, admitted: Mapping[str, Any], before: SiteEvent |
 
 
 def _rejection(job: SiteJobView, admitted: Mapping[str, Any]) -> SiteEvent | None:
-    """Return the policy's rejection of a job that has not ended."""
+    """Return the audit event that the site's policy has rejected a job; None if it has not, or the job has ended."""
     has_ended = conditions.find_outcome(job.status.get("conditions") or ()) is not None
     if admitted.get("status") != "False" or admitted["reason"] == reasons.DECLINED or has_ended:
         return None

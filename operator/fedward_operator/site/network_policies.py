@@ -57,7 +57,9 @@ class IsolationGuard:
         return self._objection(component, self._caches.network_policies.values())
 
     async def prepare(self, component: str) -> None:
-        """Apply a component's own policy, and check all policies at the API server, because the cache may be behind.
+        """Apply the NetworkPolicy that isolates "trainer" or "inspection" pods, and check that no other one opens them.
+
+        The policies are listed at the API server, because the operator's cache may be out of date.
 
         Raises:
             NotIsolatedError: the pod must not start.
@@ -80,7 +82,7 @@ class IsolationGuard:
             _log.warning("cannot stop a pod that is not isolated", extra={"error": str(error)})
 
     async def wait_for_change(self, seconds: float) -> None:
-        """Wait until a network policy has changed since the last call, at most so long."""
+        """Wait until a NetworkPolicy has changed since the last call, or until `seconds` have passed."""
         changed = self._caches.network_policies_changed
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -102,7 +104,10 @@ class IsolationGuard:
         return [pod for pod in running if self._isolation.exposes(policies, DataPod(pod.labels))]
 
     def _remember_labels(self, pod: DataPod, policies: Sequence[NetworkPolicyView], *, is_deleting: bool) -> None:
-        """Remember a pod whose unexpected labels break its isolation: a webhook would label its successors alike."""
+        """Remember a pod that is not isolated only because it has labels that the operator did not give it.
+
+        An admission webhook has probably added them, and would add them to the next pod too.
+        """
         if is_deleting or self._objection(pod.component, policies):
             return
         if objection(self._isolation.openings(policies, [pod])):

@@ -177,7 +177,10 @@ class SiteJobReconciler:
         return replace(job, approved=None, approver="")
 
     async def _retry(self, job: SiteJobView, about: Mapping[str, str]) -> None:
-        """Forget a failure at the hospital's request, so that a trainer joins the same attempt again."""
+        """Handle the hospital's request to retry a job: delete its failed trainer, and remove the condition Failed.
+
+        A new trainer then joins the same attempt.
+        """
         status = {**job.status, "retry": job.retry}
         if conditions.holds(job.status["conditions"], "Failed"):
             for each in self._caches.trainers.of(job.name):
@@ -189,7 +192,10 @@ class SiteJobReconciler:
         await self._writer.write(about, job.status, status)
 
     def _deadlines_s(self, name: str, status: Mapping[str, Any]) -> list[float]:
-        """Return the seconds until each timeout that frees a job's slot: of a stalled trainer, or of a stranded pod."""
+        """Return the seconds until each timeout after which a job loses its slot.
+
+        There is one for a trainer that has stalled, and one for each pod that is terminating and may be stuck.
+        """
         now = self._now()
         left_s = [patience_left_s(status, now), *(pod.stranded_in_s(now) for pod in self._caches.pods.of(name))]
         return [each for each in left_s if each is not None and each > 0]
@@ -256,7 +262,7 @@ class SiteJobReconciler:
         return trainers | {pod.owner for pod in self._caches.pods.values() if not (pod.ended or pod.is_stranded(now))}
 
     def _queue_others(self, policy: SitePolicySpec | None) -> None:
-        """Queue the jobs whose place has changed, and those for which a slot has become free."""
+        """Schedule a reconciliation of the jobs whose place in the queue changed, or that a freed slot lets start."""
         places, occupants = self._places(policy, self._now()), self._occupants()
         has_freed = bool(self._last_occupants - occupants)
         for name, place in places.items():
@@ -267,7 +273,11 @@ class SiteJobReconciler:
     async def _run(
         self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted, *, may_start: bool
     ) -> Problem | None:
-        """Create or restore the objects of a running trainer; return why the API server refused that."""
+        """Create whatever an admitted job's trainer lacks: its token Secret, its volume claim and its Kubernetes Job.
+
+        The Job is created only with `may_start` and a free slot. Return the problem that prevented any of this, or
+        None.
+        """
         caches, settings, now = self._caches, self._settings, self._now()
         policy = policy.for_dataset(spec.dataset)
         basis = resources.basis_of(spec, policy, admitted)

@@ -17,7 +17,7 @@ class Validity:
 
     @property
     def renewal(self) -> datetime:
-        """When to renew the token or certificate: early, because the hub may be away for days."""
+        """When to renew the token or certificate: after a seventh of its lifetime, as the hub may be away for days."""
         return self.begins + (self.ends - self.begins) / 7
 
 

@@ -1,4 +1,4 @@
-"""The spelling by which labels of different data sets are matched."""
+"""Normalise the spelling of label names, so that the same label is recognised in different data sets."""
 
 from __future__ import annotations
 

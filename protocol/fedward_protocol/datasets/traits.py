@@ -1,4 +1,7 @@
-"""Properties of a data set that change the meaning of its scores. They describe no patient, and go to the hub."""
+"""Properties of a whole data set that a reader of its scores must know, such as that only some slices are drawn.
+
+They describe no single patient, and are sent to the hub.
+"""
 
 from __future__ import annotations
 

@@ -176,6 +176,6 @@ class Model(Frozen):
 
     @property
     def program_module(self) -> str:
-        """The module that trains a model without a script."""
+        """The Python module that trains the model if the job has no script: a built-in task's, or that for bundles."""
         task = self.built_in_task
         return task.program if task else BUNDLE_PROGRAM

@@ -1,4 +1,4 @@
-"""The findings from the check of labels."""
+"""Report the sites and cases whose labels disagree with the model's predictions."""
 
 from __future__ import annotations
 
@@ -47,7 +47,11 @@ def label_findings(result: Result) -> Iterator[Finding]:
 
 
 def _too_small_for_a_verdict(result: Result) -> set[str]:
-    """Return the sites that are known to have too few cases. A count of 0 may be withheld, and a test adds cases."""
+    """Return the sites that are known to have too few cases for their labels to be judged.
+
+    A site that reports a count of 0 is not included, because it may have withheld the number. No site is included if
+    the run has test scores, because the test cases would add to the counts.
+    """
     if any(score.split != "validation" for score in result.scores):
         return set()
     counts = {site.name: (site.training_cases, site.validation_cases) for site in result.sites}
@@ -61,13 +65,19 @@ def contradicted_cases(folder: Folder, site: str) -> list[str]:
 
 
 def firmly_contradicted(checked: Findings) -> list[str]:
-    """Return the cases of a check whose labels the model contradicts firmly, the most doubtful first."""
+    """Return the names of the cases whose labels the model firmly contradicts, the most doubtful first.
+
+    `checked` is the result of comparing one site's labels with the model's predictions.
+    """
     least = _FIRM_DOUBT_OF_CLASS if checked.evidence.is_of_classes else _FIRM_DOUBT_OF_MASK
     return [each.case for each in checked.cases if each.doubt >= least]
 
 
 def label_pages(finding: Finding, out: Path) -> dict[str, Path]:
-    """Return each site's page with the cases behind a finding, relative to `out`. Only a local run has any."""
+    """Return, by site, the HTML page that shows the cases behind a finding about doubtful labels.
+
+    The paths are relative to the run's folder `out`. Only a local run has such pages.
+    """
     if finding.code not in (*WARNINGS, MODEL_TOO_WEAK, NOT_REPORTED, LABELS_CONTRADICTED):
         return {}
     folder = Folder(out)

@@ -25,11 +25,11 @@ _Key = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class _Fit:
-    """The ways in which one file's path matches a path pattern of dataset.json.
+    """The ways in which one file's path matches a pattern of dataset.json, such as {patient}/{case}.png.
 
     Attributes:
-        readings: the possible values of all placeholders, grouped by the values of those that pair a scan with its
-            mask. Preferred ones come first.
+        readings: the placeholders' values in each match. They are grouped by the values of the placeholders that the
+            patterns of scans and masks share, because those pair a scan with its mask. Preferred matches come first.
         fixed_length: the number of characters of the file's path that dataset.json spells out.
     """
 
@@ -37,9 +37,9 @@ class _Fit:
     fixed_length: int
 
     def choose(self, wanted: Collection[_Key]) -> tuple[_Key, Sequence[Values]]:
-        """Return the first match whose pairing values are in `wanted`, or else the first of all.
+        """Return the first entry of `readings` whose key is in `wanted`, or else its first entry, as (key, matches).
 
-        The result has these values, and the possible values of all placeholders.
+        A key holds the values of the placeholders that pair a scan with its mask.
         """
         key = next((key for key in self.readings if key in wanted), next(iter(self.readings)))
         return key, self.readings[key]
@@ -86,7 +86,10 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
 
 
 def without_unlabelled_splits(found: CaseList) -> CaseList:
-    """Leave out the test or validation scans if none of them has a mask, as challenges publish them."""
+    """Leave out the test scans, or the validation scans, if none of them has a mask.
+
+    Challenges often publish these splits without labels.
+    """
     unlabelled = {TEST, VALIDATION} - {case.side for case in found.cases if case.label or case.masks}
     unused = {path: Unused.TEST for case in found.cases if case.side in unlabelled for path in case.files}
     cases = tuple(case for case in found.cases if case.side not in unlabelled)
@@ -94,7 +97,7 @@ def without_unlabelled_splits(found: CaseList) -> CaseList:
 
 
 def nothing_fits(key: str, description: Description, files: Sequence[Path]) -> RefusedError:
-    """Return the error for a pattern that yields no case."""
+    """Return the error for a path pattern that yields no case; `key` is the pattern's field in dataset.json."""
     refused = invalid(
         f'has a "{key}" that gives no case among {count_kinds(files)}',
         "write the whole path from the folder of "
@@ -202,7 +205,10 @@ def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str])
 
 
 def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, str]) -> None:
-    """Add a mask to an entry, with any patient, split or class that only the mask's path gives."""
+    """Add a mask to the files of one case, together with any patient, split or class that the mask's path names.
+
+    `reading` holds the placeholders' values in that path. An error is raised if they contradict those of the case.
+    """
     given = {name: reading[name] for name in (PATIENT, SPLIT, CLASS) if name in reading}
     if any(entry.values.get(name, value) != value for name, value in given.items()):
         refused = invalid('has a "maskPath" that gives a scan two patients, splits or classes', "keep one of its masks")
@@ -214,7 +220,10 @@ def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, st
 def _missed_mask_notices(
     others: Collection[str], masks: Collection[str], description: Description
 ) -> tuple[Notice, ...]:
-    """Warn of files that "maskPath" was probably meant to cover, because their scans may count as healthy."""
+    """Warn about unused files that differ from the pattern "maskPath" only in their ending or letter case.
+
+    They are probably masks, and without them their scans may count as healthy.
+    """
     stems = set(map(stem_of, masks))
 
     def is_missed(text: str) -> bool:

@@ -107,7 +107,7 @@ def _usable_choices(
 
 
 def _labelled(root: Path, description: Description, files: list[Path], wanted: str) -> Folder:
-    """Return the cases with their labels, before patients and splits are set."""
+    """Find a folder's cases, their masks and the meaning of the masks' values. Patients and splits are set later."""
     from fedward_imaging.datasets.legend.resolve import with_legend  # layouts are imported without image libraries
 
     folder = _detect_with_pairs(root, description, files, wanted)
@@ -184,7 +184,10 @@ def _of_label_table(folder: Folder, description: Description, files: list[Path])
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:
-    """Return the cases of the first layout that fits the files, before patients and splits are set."""
+    """Return the cases in `files` by the first layout that fits, such as nnU-Net's or BraTS's; None if none fits.
+
+    `wanted` is the job's `data.format`. Patients and splits are set later.
+    """
     listed = None if wanted in RELEASES else find_listed(description, files)
     if listed or wanted in LISTED_FORMATS:
         return listed
@@ -196,7 +199,10 @@ def detect_layout(description: Description, files: list[Path], wanted: str) -> F
 
 
 def _detect_with_pairs(root: Path, description: Description, files: list[Path], wanted: str) -> Folder | None:
-    """Look for scans beside masks if no other layout finds any labels."""
+    """Return the cases of a known layout or, if that finds no labels, those of scans and masks paired by file name.
+
+    Files are paired at once if dataset.json describes their paths, or names the masks and `wanted` is "auto".
+    """
     from fedward_imaging.datasets.discovery.pairs import find_pairs  # layouts are imported without image libraries
     from fedward_imaging.datasets.discovery.suggestions import Suggestions, likely_masks
 

@@ -35,7 +35,10 @@ _NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage
 
 
 class _Files:
-    """Image files by their path without ending, since files listed as .nii.gz are often unpacked."""
+    """An index of a data set's image files by their paths without endings.
+
+    Endings are ignored because a file that dataset.json lists as .nii.gz has often been unpacked to .nii.
+    """
 
     def __init__(self, description: Description, files: Sequence[Path]) -> None:
         self.description = description
@@ -47,11 +50,15 @@ class _Files:
             self.by_folder[stem.rpartition("/")[0]].append(group[0])
 
     def stem(self, listed: str) -> str:
-        """Return a normalised path without its ending, relative to dataset.json."""
+        """Return a path that dataset.json lists as a normalised path from the folder of that file, without ending."""
         return stem_of(os.path.relpath(self._path(listed), self.description.folder))
 
     def find(self, listed: str, suffix: str = "") -> Path | None:
-        """Return the file with the listed ending, else the declared one, else any."""
+        """Return the file for a path that dataset.json lists, with `suffix` added to its name; None if there is none.
+
+        Of files that differ only in their ending, the one with the listed ending is preferred. If the path has no
+        ending, the one that dataset.json declares for all files is preferred.
+        """
         ending = ending_of(listed) or self.description.ending
         found = self.by_stem.get(self.stem(listed) + suffix, [])
         if ending_of(listed):
@@ -64,7 +71,7 @@ class _Files:
         return self._path(listed) if is_elsewhere else None
 
     def has_labels(self, stem: str) -> bool:
-        """Return whether there is a label map or a folder of masks."""
+        """Return whether `stem`, a path without its ending, names an image file or a folder with image files."""
         return stem in self.by_stem or stem in self.by_folder
 
     def _path(self, listed: str) -> Path:
@@ -72,7 +79,7 @@ class _Files:
 
 
 def find_listed(description: Description, paths: Sequence[Path]) -> Folder | None:
-    """Return the cases that dataset.json lists or that lie in imagesTr; None if there are none."""
+    """Return the cases that dataset.json lists or that lie in nnU-Net's folder imagesTr; None if there are none."""
     if not description.channels:
         return None
     document = description.document
@@ -203,7 +210,7 @@ def _check_one_split_each(
 
 
 def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | None]]) -> tuple[list[Case], list[str]]:
-    """Return each case once, and the names of those that are listed again."""
+    """Convert the entries of dataset.json's lists into cases without duplicates; also return the duplicates' names."""
     cases: dict[tuple[str, tuple[Path, ...]], Case] = {}
     repeated = []
     for entry, split in entries:

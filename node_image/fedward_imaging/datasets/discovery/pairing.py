@@ -29,7 +29,7 @@ _Name = tuple[Words, Words]
 
 
 def find_partners(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> dict[Path, list[int]]:
-    """Return the positions of the scans that fit each mask. Masks that fit none are left out."""
+    """Return for each mask the indices in `scans` of the scans that its path matches. Other masks are left out."""
     scan_names = [path_words(root, path) for path in scans]
     mask_names = {path: path_words(root, path) for path in masks}
     partners: dict[Path, list[int]] = {}
@@ -40,7 +40,11 @@ def find_partners(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> d
 
 
 def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:
-    """Leave out the images that hold masks and are named after one of the scans."""
+    """Return `images` without the files that are really masks.
+
+    A group of similarly named files is left out if their values look like masks, and at least half of them are named
+    after one of the other images.
+    """
     kinds = mask_kinds(root, images)
     suspects = {path for kind in kinds for path in kind}
     scans = [path for path in images if path not in suspects]
@@ -53,7 +57,10 @@ def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:
 
 
 def without_other_masks(root: Path, found: CaseList) -> CaseList:
-    """Leave out the masks that fit the pattern of the scans, as 1_b.png fits {case}.png beside {case}_a.png."""
+    """Remove the cases whose supposed scan is really a mask.
+
+    With the patterns {case}.png for scans and {case}_a.png for masks, a second mask 1_b.png is first taken for a scan.
+    """
     scans = [case.files[0] for case in found.cases]
     labelled = {case.files[0] for case in found.cases if case.label or case.masks}
     if len(labelled) == len(scans):
@@ -70,7 +77,7 @@ def _vocabulary(names: Iterable[Words]) -> set[str]:
 
 
 def _count_letters(names: Iterable[Words]) -> Counter[str]:
-    """Count, for each word piece that is not a number, the names that contain it."""
+    """Count in how many of the names each run of letters occurs, such as "img" in img001. Numbers are not counted."""
     pieces = ({piece for word in words for piece in pieces_of(word)} for words in names)
     return Counter(piece for each in pieces for piece in each if not piece.isdecimal())
 
@@ -91,7 +98,10 @@ def _sets(masks: dict[Path, _Name], of_scans: set[str]) -> list[list[Path]]:
 
 @dataclass(frozen=True, slots=True)
 class _Marks:
-    """The words and word pieces that many scans' names have and no mask's name has, or the reverse."""
+    """The words that mark file or folder names as those of scans, or of masks, such as "img" or "seg".
+
+    They occur in many names of one kind and in none of the other. They are removed before names are compared.
+    """
 
     marks: frozenset[str]
 
@@ -109,7 +119,7 @@ class _Marks:
 
 
 def _match(scans: Sequence[_Name], masks: Sequence[_Name]) -> list[list[int]]:
-    """Return the positions of each mask's scans.
+    """Return for each mask the indices in `scans` of the scans that have the same name.
 
     They are matched by folders and name, or by name alone if the masks' folders do not mirror the scans'.
     """
@@ -135,7 +145,10 @@ def _match(scans: Sequence[_Name], masks: Sequence[_Name]) -> list[list[int]]:
 
 
 def _without_suffixes(stem: Words, of_scans: set[str]) -> Iterator[Words]:
-    """Yield a mask's name, and then what precedes each word that no scan has, as in 1_mask_2."""
+    """Yield the words of a mask's name, and then ever shorter beginnings of it that may be its scan's name.
+
+    The name is cut before each word that is not in `of_scans`, the words of the scans' names. So 1_mask_2 also gives 1.
+    """
     yield stem
     for end in range(len(stem) - 1, 0, -1):
         if any(not piece.isdecimal() and piece not in of_scans for piece in pieces_of(stem[end])):

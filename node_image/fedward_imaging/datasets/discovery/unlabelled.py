@@ -88,7 +88,7 @@ def _as_first_channel(scan: Case) -> Case:
 
 
 def group_scans(files: Sequence[Path], channels: Sequence[str]) -> list[Case]:
-    """Group image files into scans with distinct names, as `find_scans` does."""
+    """Group image files into scans, each with one file for all channels or a file per channel, and a distinct name."""
     return with_distinct_names(_scans(without_unpacked(files), channels))
 
 
@@ -103,7 +103,10 @@ def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
 
 
 def chosen_scans(root: Path, images: Sequence[Path], description: Description) -> list[Path]:
-    """Return the images that dataset.json chooses or, of a BIDS data set, those that are not derived from others."""
+    """Return the images that are scans: those whose paths contain one of the "scanNames" in dataset.json.
+
+    Without that field all images are returned, except those in a BIDS data set's folders derivatives and sourcedata.
+    """
     if description.scan_names:
         chosen = [path for path in images if any(mentions(root, path, text) for text in description.scan_names)]
         if not chosen:
@@ -170,7 +173,10 @@ def _scans(files: Sequence[Path], channels: Sequence[str]) -> list[tuple[Path, C
 
 
 def _described_scans(folder: Path, channels: Sequence[str]) -> list[tuple[Path, Case]]:
-    """Return the scans of a folder's "scanPath", if it has one, each with the path that it is named after."""
+    """Return the scans that match the pattern "scanPath" in a folder's dataset.json; none without such a pattern.
+
+    Each scan comes with the path from which its name is made later.
+    """
     if not (folder / DESCRIPTION).is_file() or not (description := read_description(folder / DESCRIPTION)).scan_paths:
         return []
     numbering = dict(_numbering(folder, list(map(plain_channel, channels))))
@@ -202,7 +208,7 @@ def _images_in(folder: Path) -> list[Path]:
 
 
 def _scans_named_like_masks(folder: Path, files: Sequence[Path], scans: Sequence[Path]) -> list[Path]:
-    """Return files such as with_mask.nii.gz whose values are those of a scan."""
+    """Return the files that are named like masks, such as with_mask.nii.gz, but whose voxel values are a scan's."""
     stems = tuple(stem_of(path.name) for path in scans)
     found = []
     for path in files:
@@ -245,7 +251,11 @@ def _numbering(folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
 def _cases(
     scan: Path, parts: list[_Part], channels: Sequence[str], numbering: Mapping[int, str]
 ) -> list[tuple[Path, Case]]:
-    """Return the scans in a group of files, each with the path that it is named after."""
+    """Turn files whose names differ only in a channel suffix into one scan, or into one scan for each file.
+
+    `parts` holds each file with the channel name or number in its suffix, and `scan` is their path without that suffix.
+    Each result comes with the path from which its name is made later.
+    """
 
     def whole(path: Path) -> Case:
         return Case("", {name: Volume(path, number, max(numbering) + 1) for number, name in numbering.items()}, None)
@@ -275,7 +285,10 @@ def _cases(
 
 
 def with_distinct_names(found: list[tuple[Path, Case]]) -> list[Case]:
-    """Name scans so that their label maps do not overwrite each other, even where file names ignore case."""
+    """Name each scan after its path, and make the names distinct even if letter case is ignored.
+
+    The predicted label maps are named after the scans, and must not overwrite each other.
+    """
     alike = defaultdict(list)
     for path, case in found:
         alike[stem_of(path.name).casefold()].append((path, case))

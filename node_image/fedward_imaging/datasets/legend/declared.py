@@ -1,4 +1,7 @@
-"""The forms of "labels" in dataset.json that are no numbers: colours, and "any" for a number on each object."""
+"""Read and write the "labels" of dataset.json that are not plain numbers.
+
+A label can be given as a colour, or as "any" if the masks give each object a number of its own.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,10 @@ def read_declared(declared: Any) -> tuple[Any, Legend]:
 
 
 def numbered(names: Iterable[str]) -> Labels:
-    """Number the names of labels in alphabetical order, each in its first spelling, and without the background."""
+    """Give the labels the values 1, 2, 3 and so on in alphabetical order, leaving out the background.
+
+    Several spellings of one name count as one label, which keeps the first spelling.
+    """
     spellings: dict[str, str] = {}
     for name in names:
         spellings.setdefault(label_name(name), IGNORE if label_name(name) == IGNORE else name)
@@ -51,7 +57,7 @@ def numbered(names: Iterable[str]) -> Labels:
 
 
 def declaration(labels: Labels, legend: Legend) -> dict[str, Any]:
-    """Return the "labels" field of dataset.json that declares these labels and this legend."""
+    """Return the "labels" field of dataset.json for these labels; `legend` gives their colours in the masks, if any."""
 
     def stored(values: frozenset[int]) -> Any:
         colours = [colour_text(colour) for colour, value in legend.colours if value in values]
@@ -63,9 +69,9 @@ def declaration(labels: Labels, legend: Legend) -> dict[str, Any]:
 
 
 def declaration_of(folder: Folder) -> dict[str, Any]:
-    """Return the "labels" field with which any subset of the cases gets the same labels as the whole data set.
+    """Return the "labels" field of dataset.json with which any subset of the cases gets the whole data set's labels.
 
-    A legend that comes from an annotation tool's files still needs those files.
+    If an annotation tool's file explains the masks' colours or numbers, the subset still needs that file.
     """
     legend = next((case.label.legend for case in folder.cases if case.label), Legend())
     return declaration(folder.labels, Legend() if legend.source else legend)

@@ -41,7 +41,10 @@ def nearest_files(masks: Iterable[Path], files: Iterable[Path], names: Collectio
 
 
 def read_names(path: Path) -> dict[int, str]:
-    """Return the name of each value; none unless the list begins with the background, as LabelMe's does."""
+    """Read a file with one label name per line, and return the names by their value in the masks, counted from 0.
+
+    The result is empty unless the list begins with the background, as LabelMe's does.
+    """
     names = list(_lines(path).values())
     if names[:1] == ["__ignore__"]:  # it has the value -1
         del names[0]
@@ -49,7 +52,9 @@ def read_names(path: Path) -> dict[int, str]:
 
 
 def read_colours(path: Path) -> dict[int, str]:
-    """Return the name of each colour; none if the file has another tool's format.
+    """Read a file with lines such as tumour:255,0,0::, and return the label names by their colour, as 0xRRGGBB.
+
+    The result is empty if no line has this form.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN.
@@ -72,7 +77,10 @@ def read_colours(path: Path) -> dict[int, str]:
 
 
 def value_lists(masks: Iterable[Path], files: Iterable[Path]) -> dict[Path, dict[int, str]]:
-    """Return the names by value in each list of ITK-SNAP or Roboflow that lies in or above the folder of a mask."""
+    """Find the label lists of ITK-SNAP and Roboflow in or above the masks' folders, and read them.
+
+    The result has, for each such file, the label names by their value in the masks.
+    """
     places = {parent for folder in {mask.parent for mask in masks} for parent in (folder, *folder.parents)}
     near = [path for path in files if path.name.lower().endswith((*_SNAP_ENDINGS, _ROBOFLOW_LIST))]
     counts = Counter(path.parent for path in near)

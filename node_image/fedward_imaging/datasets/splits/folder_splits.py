@@ -14,7 +14,9 @@ from fedward_protocol.datasets.notices import NoticeCode
 
 
 def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
-    """Return the split that each case's folders give, if they hold out some labelled cases and leave others to train.
+    """Return each case's split according to its folders' names, such as train or test; None where they name none.
+
+    All results are None unless the folders hold out some labelled cases and leave others for training.
 
     A plain name such as test or val_images counts by itself. One with further words, such as stress_test, counts only
     beside the folder of another split.
@@ -29,7 +31,7 @@ def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
 
 
 def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Warn about the cases that may be trained on although their folder or file is named as held out."""
+    """Warn about cases that may be used for training although their folder or file name says validation or test."""
     splits = [folder_split(_folders(root, case)) for case in cases]
     by_name = [split_within(stem_of(case.files[0].name)) if case.files else None for case in cases]
     if not any(splits) and TRAINING in by_name:

@@ -17,7 +17,7 @@ from fedward_protocol.plan import Data
 
 
 def candidate_of(case: Case, patient: str) -> Candidate:
-    """Return the record by which an unread case is matched against opt-outs and a job's cohort.
+    """Return the record by which a case is matched against opt-outs and a job's cohort, before its files are read.
 
     It has all names of the case and its patient.
     """
@@ -42,7 +42,10 @@ def checked_candidate(
 
 
 def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice]:
-    """Warn about opt-out lines that do not name exactly one patient, and list the cases that they hold back."""
+    """Return warnings about opt-out lines that do not name exactly one patient.
+
+    Each warning lists the cases that are left out until the lines are corrected.
+    """
     notices = []
     for each in matches.objections():
         pairs = zip(folder.cases, case_patients(folder, data), strict=True)

@@ -41,7 +41,10 @@ def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
 
 
 def declared_split(folder: Folder, description: Description) -> list[Proposal]:
-    """Propose the split that the files beside dataset.json give. The root's split.json is read when dividing.
+    """Return the split that dataset.json or the files beside it declare, as a `Proposal`; empty if they declare none.
+
+    A proposal holds the split that one source gives each case. The split.json in the data set's top folder is not read
+    here, but later when the cases are divided.
 
     Raises:
         RefusedError: a split file cannot be followed, or trains on cases that another holds out.
@@ -152,7 +155,7 @@ def _scan_name(path: Path, channels: Sequence[str]) -> str:
 
 
 def _first_text(entry: Any) -> str:
-    """Return the name or the first image of a listed case."""
+    """Return the text that identifies an entry in a case list of dataset.json: its name, or its first image's path."""
     if isinstance(entry, dict):
         entry = entry.get("image", entry.get("images"))
     first = entry[0] if isinstance(entry, list) and entry else entry

@@ -1,4 +1,7 @@
-"""Warn about unused columns that seem to give patients or a split, and about ambiguous blanks and -1."""
+"""Warn about a table of labels that may be misread.
+
+An unused column may name the patients or the split, and blank cells or -1 may mean something else than assumed.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +70,10 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
 def unclear_cell_notices(
     table: Table, wanted: Wanted, cases: Sequence[Case], description: Description
 ) -> tuple[Notice, ...]:
-    """Warn about -1 and blanks among flags, which often stand for "uncertain" and "not found", unless declared."""
+    """Warn about -1 and blank cells in a target's column, unless dataset.json declares what they mean.
+
+    By default -1 is a class of its own, and a blank is unknown. Often they mean "uncertain" and "not found" instead.
+    """
     rows = {row.line: row for row in table.rows}
     uncertain: dict[str, list[str]] = {}
     blank: dict[str, list[str]] = {}

@@ -1,4 +1,7 @@
-"""Read the XML file of "CVAT for images 1.1". CVAT fills polygons with pycocotools too."""
+"""Read the annotations in an XML file of the format "CVAT for images 1.1".
+
+Polygons are filled with pycocotools, as CVAT itself fills them.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,7 @@ class _Mask(Record):
 
 
 def read_cvat(path: Path, line_width: int | None = None) -> list[Picture]:
-    """Return the pictures of a file. Lines are drawn only if they are given a width."""
+    """Return the annotated pictures that a CVAT XML file lists. Polylines are drawn only if `line_width` is given."""
     text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, most_bytes=MOST_BYTES)
     if "<!DOCTYPE" in text:  # its entities could fill the memory
         raise AnnotationError("the file has a DOCTYPE, which CVAT does not write; export the annotations again")

@@ -117,7 +117,11 @@ class PictureIndex:
         return ranked[0] if ranked else None
 
     def find_similar(self, name: str, annotations: Path, subset: str) -> Path | None:
-        """Return the picture that a name fits without an upload's prefix, or as roi_0_tissue.geojson fits roi_0.tif."""
+        """Return the picture for an annotation whose `name` matches no picture exactly; None if there is still none.
+
+        The prefix that an annotation tool adds to uploaded files is removed. If `name` is that of the annotation file,
+        its last words are dropped too, so that roi_0_tissue.geojson finds roi_0.tif.
+        """
         given = PureWindowsPath(name)
         names = [_UPLOAD_PREFIX.sub("", given.name)]
         while name == annotations.stem and _LAST_WORD.search(names[-1]):
@@ -127,9 +131,10 @@ class PictureIndex:
 
 
 class Agreement(NamedTuple):
-    """How well a picture's folders match those that its annotations suggest.
+    """How well a picture's folders match the folder names in and around an annotation.
 
-    `shared` counts the suggested folder names that the picture's path has, and `lacking` those that it does not have.
+    This decides between pictures that have the same file name. `shared` counts the annotation's folder names that the
+    picture's path has, and `lacking` counts those that it does not have.
     """
 
     shared: int
@@ -137,9 +142,11 @@ class Agreement(NamedTuple):
 
     @classmethod
     def of(cls, picture: Path, name: str, annotations: Path, subset: str) -> Agreement:
-        """Compare a picture's folders with those of its annotated `name`, of the annotation file, and with `subset`.
+        """Count how many of an annotation's folder names the path `picture` has, and how many it lacks.
 
-        `picture` and `annotations` are relative to the export.
+        The folder names come from `name`, which is the picture's path as the annotation gives it, from the path of the
+        annotation file, and from the end of `subset`, such as instances_train. `picture` and `annotations` are relative
+        to the exported folder.
         """
         folders = set(map(caseless, picture.parent.parts))
         named = set(map(caseless, (*PureWindowsPath(name).parent.parts, *annotations.parent.parts)))

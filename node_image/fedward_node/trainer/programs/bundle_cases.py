@@ -113,16 +113,16 @@ class CaseLists:
 
 
 def _cases_in(dataset: Any) -> list[Any]:
-    """Return the entries of a MONAI data set without loading them; a single None if it has no list."""
+    """Return the entries of a MONAI data set without loading them; `[None]` if they cannot be listed."""
     if isinstance(dataset, list | tuple):
         return list(dataset)
     return _cases_in(dataset.data) if isinstance(dataset, Dataset) else [None]
 
 
 def _without_repeats(cases: list[Any], proposed: list[Part], parts: list[Part]) -> list[Part]:
-    """Return the splits `parts`, with "unused" for each validation case that the bundle also lists for training.
+    """Return each case's split from `parts`, but "unused" for a validation case that the bundle also trains on.
 
-    `proposed` has the split in which the bundle lists each case.
+    `proposed` has the split in which the bundle itself lists each case.
     """
     training = set(map(repr, by_part(cases, proposed).training))
     triples = zip(cases, proposed, parts, strict=True)
@@ -147,7 +147,10 @@ def _referred(config: ConfigParser, key: str) -> tuple[str, Any]:
 
 
 def _check_no_opt_outs(declarations: Declarations) -> None:
-    """Refuse a bundle whose cases are hidden in its own code, if a patient in the folder may have opted out."""
+    """Raise an error if a patient in the data set may have opted out.
+
+    This is for a bundle whose own code finds its cases, so that Fedward cannot remove that patient's cases from them.
+    """
     root = declarations.root
     absent = {each.line for each in declarations.opt_outs.verdicts if each.doubt is Doubt.NOBODY}
     if lines := [line for line in read_opt_outs(root).lines if line not in absent and not line.is_header]:

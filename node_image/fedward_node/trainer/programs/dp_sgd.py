@@ -21,8 +21,10 @@ _log = logging.getLogger(__name__)
 class DpSgd:
     """Draws the patients of each step and makes their gradient private.
 
-    The random numbers are secret, because the hub knows the plan's seed. They are new after a crash: the steps that are
-    repeated then never left. A finished update is sent again, not made again; if it is lost, the gateway charges both.
+    The random numbers do not come from the plan's seed, because the hub knows that. After a crash, steps are repeated
+    with new random numbers. That costs no privacy, because the results of the first try never left the site. A
+    finished update is sent again instead of being computed again. If its file is lost, the gateway counts the privacy
+    loss of both the old and the new update.
 
     Args:
         plan: the job; `batch_size` is the mean number of patients in a step.
@@ -41,7 +43,7 @@ class DpSgd:
         self.noise_multiplier = sampling.noise_multiplier(self._settings)
 
     def batches(self) -> Iterator[list[tuple[int, int]]]:
-        """Yield Poisson samples without end: patients, each with a seed for its crop."""
+        """Yield batches without end, each a Poisson sample of the patients, as (patient's index, seed for the crop)."""
         while True:
             drawn = np.flatnonzero(self._random.uniform(self._patients) <= self._rate)
             yield [(patient, secrets.randbits(32)) for patient in drawn.tolist()]

@@ -1,4 +1,4 @@
-"""The rounds of a segmentation with a DINOv2Probe."""
+"""Run the rounds of a segmentation job that trains only a linear head on frozen DINOv2 features."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from fedward_protocol.plan import Plan
 
 
 class ProbeRounds:
-    """Computes the features of the training patients once, and then takes one step in each round."""
+    """Trains the linear head of a `DINOv2Probe` at one site, with one gradient step in each round.
+
+    The frozen features of the training patients are computed only once.
+    """
 
     def __init__(self, network: DINOv2Probe, patients: Sequence[Item], plan: Plan, cache: Cache) -> None:
         store = WindowStore(network, plan, cache)
@@ -26,7 +29,7 @@ class ProbeRounds:
         self._fit = ProbeFit(network, store.windows_of(patients), plan, self._noise)
 
     def take_round(self, task: fedward.Task) -> dict[str, Any]:
-        """Take one training step on the head, and return further arguments of `task.submit`."""
+        """Take one training step on the linear head, and return the step count and any ε as `task.submit` arguments."""
         self._fit.take_step(task.learning_rate)
         task.progress(1.0, cases=self._patients)
         return {"steps": 1, **(self._noise.privacy_loss(task.round) if self._noise else {})}

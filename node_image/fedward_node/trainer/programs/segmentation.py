@@ -67,7 +67,7 @@ _SAMPLE_OF_VOLUMES = 12
 
 
 def main() -> None:
-    """Take part in a job."""
+    """Run the built-in segmentation program: load the site's cases, then train, validate and test as the hub asks."""
     job = fedward.job()
     plan = Plan.model_validate(job.plan)
     device, threads = prepare_device()
@@ -127,7 +127,10 @@ def main() -> None:
 
 
 def _network_on(device: torch.device, job: fedward.Job, plan: Plan) -> torch.nn.Module:
-    """Return the network of a site. Without data, as at the hub, save the first model and exit."""
+    """Build the job's network, and return it on `device`.
+
+    At the hub, where there is no data, this saves the job's first model instead and ends the program.
+    """
     if not job.folders:
         check_patient_pattern(plan.data)
         check_network(plan)
@@ -144,7 +147,7 @@ def _network_on(device: torch.device, job: fedward.Job, plan: Plan) -> torch.nn.
 
 
 def _report(task: fedward.Task, checkpoint: Checkpoint, private: DpSgd | None) -> dict[str, Any]:
-    """Return the steps, the loss and the ε of a round, as arguments of `task.submit`."""
+    """Return the number of steps and the mean loss of a round, and with DP-SGD the ε so far, for `task.submit`."""
     steps = checkpoint.state.get("steps", 0) - checkpoint.state.get("skipped", 0)
     loss = checkpoint.state.get("loss", math.nan) / max(steps, 1)
     privacy_loss = private.privacy_loss(task.round * steps) if private and steps else {}
