@@ -88,7 +88,7 @@ extended: setup ## runs of earlier releases, the examples, and simulations of th
 	@$(PYTEST) -n 2 -rfEs -m 'extended and not thorough' $(call marked,extended)
 extended-all: setup ## the same, and mixed federations with the oldest releases
 	@$(PYTEST) -n 2 -rfEs -m extended $(call marked,extended)
-kueue: setup    ## test trainers behind a real Kueue, which is built first (after `make kube`)
+kueue: setup    ## test trainers behind the Kueue in FEDWARD_TEST_KUEUE (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
 	@$(BIN)/pytest -q tests/installs.py

@@ -23,8 +23,8 @@ os.environ.setdefault("GOGC", "400")
 settings.register_profile("fedward", deadline=None)
 settings.load_profile("fedward")
 
-OPTIONAL = re.compile("FEDWARD_TEST_DATA|GPU|IPv6")
-"""Reasons to skip a test that no installation can remove."""
+OPTIONAL = re.compile("FEDWARD_TEST_(DATA|K3S|KUEUE)|GPU|IPv6")
+"""Reasons to skip a test that no target of the Makefile can remove."""
 
 
 @pytest.fixture(scope="session")

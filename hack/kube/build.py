@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import fcntl
-import json
+import hashlib
 import os
 import shutil
 import subprocess
@@ -19,6 +19,9 @@ CONDA = [*(f"kubernetes-{part}={VERSION}" for part in ("server", "node", "client
 """Packages of conda-forge."""
 OLDER = {"helm3": ("kubernetes-helm=3.14.4", "helm")}
 """The oldest supported versions, each in an environment of its own: package of conda-forge, and its binary."""
+_CHECK_MONITORING = Path(__file__).with_name("check_monitoring.go").read_text()
+CHECK_MONITORING = f"check-monitoring-{hashlib.sha256(_CHECK_MONITORING.encode()).hexdigest()[:8]}"
+"""The binary of `check_monitoring.go`. Checkouts share the cache, so its name changes with its source."""
 MODULES = {
     "etcd": ("go.etcd.io/etcd/server/v3", "v3.6.5", ""),
     "kwok": ("sigs.k8s.io/kwok", "v0.8.0", "/cmd/kwok"),
@@ -26,19 +29,13 @@ MODULES = {
     "cyclonus": ("github.com/mattfenwick/cyclonus", "v0.5.6", "/cmd/cyclonus"),
     "kubeconform": ("github.com/yannh/kubeconform", "v0.8.0", "/cmd/kubeconform"),
     "prometheus": ("github.com/prometheus/prometheus", "v0.316.0", "/cmd/prometheus"),  # release 3.16.0
-    "kueue": ("sigs.k8s.io/kueue", "v0.19.0", "/cmd/kueue"),
-    "k3s": ("github.com/k3s-io/k3s", "v1.35.1-0.20260211145931-c5b158798933", "/cmd/server"),
+    CHECK_MONITORING: ("github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring", "v0.82.2", ""),
 }
-"""Binaries that conda-forge has not, or only old ones: Go module, version and package within the module."""
-_K3S_VERSION = "v1.35.1+k3s1"
-_K3S_VERSIONS = (
-    "github.com/k3s-io/k3s/pkg/version.Version",
-    *(f"k8s.io/{library}/version.gitVersion" for library in ("client-go/pkg", "component-base")),
-)
-MONITORING = "monitoring-crds"
-"""Folder with the custom resource definitions of the Prometheus Operator."""
-_PROMETHEUS_OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.82.2"
-_TAGS = {"prometheus": "remove_all_sd,enable_kubernetes_sd", "k3s": "ctrd,netcgo,osusergo,providerless,seccomp"}
+"""Binaries that conda-forge has not, or only old ones: Go module, version and package within the module.
+
+Each module is a requirement of a module of our own, and only Go's compiler reads its files.
+"""
+_TAGS = {"prometheus": "remove_all_sd,enable_kubernetes_sd"}
 """Go's build tags. Prometheus' other service discoveries need a library for each cloud."""
 _COREDNS = """\
 package main
@@ -56,11 +53,13 @@ import (
 func main() { coremain.Run() }
 """
 """CoreDNS with only the plugins of the Corefile in `essentials.py`, for the same reason."""
+_PROGRAMS = {"coredns": _COREDNS, CHECK_MONITORING: _CHECK_MONITORING}
+"""The source of the binaries that use their module as a library."""
 _ENVIRONMENT = {**os.environ, "CGO_ENABLED": "0"}
 
 NEEDED = (
     *("kube-apiserver", "etcd", "kube-controller-manager", "kube-scheduler", "kubectl", "kwok", "helm", "cyclonus"),
-    *("kubeconform", MONITORING),
+    "kubeconform",
 )
 """What the tests without real nodes take."""
 FOR_NODES = ("kubelet", "kube-proxy", "coredns", "prometheus")
@@ -94,20 +93,11 @@ def build(folder: Path, names: Sequence[str]) -> None:
         for target in [folder / "bin" / name for name in names if not (folder / "bin" / name).exists()]:
             _say(target.name)
             given = shutil.which(target.name, path=os.environ.get("KUBEBUILDER_ASSETS", ""))
-            if target.name == MONITORING:
-                module = json.loads(_go(folder, "mod", "download", "-json", _PROMETHEUS_OPERATOR))["Dir"]
-                shutil.copytree(f"{module}/example/prometheus-operator-crd", target)
-            elif given is None and target.name in MODULES:
+            if given is None and target.name in MODULES:
                 _build(folder / target.name, target)
             else:
                 target.unlink(missing_ok=True)  # a link to a file that is gone
                 target.symlink_to(Path(given).resolve() if given else _from_conda(folder, target.name))
-
-
-def source_of(name: str) -> Path:
-    """Return the folder of a binary's Go module, which has its manifests."""
-    library, version, _ = MODULES[name]
-    return Path(json.loads(_go(cache(), "mod", "download", "-json", f"{library}@{version}"))["Dir"])
 
 
 def _say(line: str) -> None:
@@ -134,36 +124,16 @@ def _build(module: Path, target: Path) -> None:
     library, version, package = MODULES[target.name]
     module.mkdir(exist_ok=True)
     (module / "go.mod").write_text(f"module fedward.io/{target.name}\n")
-    flags, environment = "-s -w", _ENVIRONMENT
-    if target.name == "k3s":  # can be built only where it is the main module
-        source = source_of(target.name)
-        shutil.copytree(source, module, dirs_exist_ok=True)
-        shutil.copytree(source / "manifests", module / "pkg/deploy/embed", dirs_exist_ok=True)
-        (module / "pkg/static/embed/none").touch()
-        flags += f" -X {library}/pkg/version.UpstreamGolang={_go(module, 'env', 'GOVERSION').strip()}"
-        flags += "".join(f" -X {name}={_K3S_VERSION}" for name in _K3S_VERSIONS)
-        environment = _ENVIRONMENT | {"CGO_ENABLED": "1"}  # for SQLite
-    else:
-        _go(module, "get", f"{library}@{version}")
+    _go(module, "get", f"{library}@{version}")
     main = f"{library}{package}"
-    if target.name == "coredns":
-        (module / "main.go").write_text(_COREDNS)
+    if target.name in _PROGRAMS:
+        (module / "main.go").write_text(_PROGRAMS[target.name])
         main = "."
     partial, chosen = target.with_suffix(".partial"), ("-mod=mod", "-tags", _TAGS.get(target.name, ""))
-    total = len(_go(module, "list", "-deps", *chosen, main, environment=environment).split())
+    total = len(_go(module, "list", "-deps", *chosen, main).split())
     started, done = time.monotonic(), 0
-    command = [
-        "go",
-        "build",
-        "-v",
-        *chosen,
-        "-trimpath",
-        f"-ldflags={flags}",
-        "-o",
-        str(partial),
-        main,
-    ]
-    with subprocess.Popen(command, cwd=module, env=environment, stderr=subprocess.PIPE, text=True) as building:
+    command = ["go", "build", "-v", *chosen, "-trimpath", "-ldflags=-s -w", "-o", str(partial), main]
+    with subprocess.Popen(command, cwd=module, env=_ENVIRONMENT, stderr=subprocess.PIPE, text=True) as building:
         for line in building.stderr or ():
             if " " in line:  # not the name of a package that is compiled now
                 _say(line.rstrip())
@@ -177,12 +147,12 @@ def _build(module: Path, target: Path) -> None:
     partial.rename(target)
 
 
-def _go(module: Path, *arguments: str, environment: dict[str, str] = _ENVIRONMENT) -> str:
-    return subprocess.check_output(["go", *arguments], cwd=module, env=environment, text=True)
+def _go(module: Path, *arguments: str) -> str:
+    return subprocess.check_output(["go", *arguments], cwd=module, env=_ENVIRONMENT, text=True)
 
 
 if __name__ == "__main__":
     try:
-        build(cache(), sys.argv[1:] or [*NEEDED, *OLDER])
+        build(cache(), sys.argv[1:] or [*NEEDED, *OLDER, CHECK_MONITORING])
     except FileNotFoundError as error:
         sys.exit(f"This takes Go 1.26 and micromamba on the PATH: {error}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,20 +13,27 @@ from typing import Any
 
 import yaml
 
-from hack.kube.build import build, cache, source_of
 from hack.kube.component import Component
 from hack.kube.control_plane import ControlPlane, free_ports, listens
 
 GROUP = "/apis/kueue.x-k8s.io/v1beta2"
+MISSING = "no Kueue: set FEDWARD_TEST_KUEUE to a checkout of it with bin/manager; see hack/kube/README.md"
 _NAMESPACE = "kueue-system"
 _WEBHOOKS = {f"{kind}{name}.kb.io" for kind in "mv" for name in ("job", "workload", "clusterqueue", "resourceflavor")}
 
 
+def supplied() -> Path | None:
+    """Return the checkout of Kueue that the user has named, if any."""
+    named = os.environ.get("FEDWARD_TEST_KUEUE")
+    return Path(named).resolve() if named else None
+
+
 @contextmanager
-def kueue(plane: ControlPlane, folder: Path) -> Iterator[None]:
-    """Build, install and run Kueue. Its webhooks stay, so the cluster takes no Jobs afterwards."""
-    build(cache(), ["kueue"])
-    manifests = source_of("kueue") / "config/components"
+def kueue(checkout: Path, plane: ControlPlane, folder: Path) -> Iterator[None]:
+    """Install and run the Kueue of a checkout. Its webhooks stay, so the cluster takes no Jobs afterwards."""
+    manager, manifests = checkout / "bin/manager", checkout / "config/components"
+    if not manager.is_file():
+        raise FileNotFoundError(f"no {manager}: run `go build -o bin/manager ./cmd/kueue` in Kueue's checkout")
     webhook_port, health_port = free_ports(2)
     url = f"https://127.0.0.1:{webhook_port}"
     folder.mkdir()
@@ -49,7 +57,7 @@ def kueue(plane: ControlPlane, folder: Path) -> Iterator[None]:
         "featureGates": {"VisibilityOnDemand": False},
     }
     (folder / "config.json").write_text(json.dumps(configuration))
-    command = [cache() / "bin/kueue", f"--kubeconfig={plane.admin_kubeconfig}", f"--config={folder / 'config.json'}"]
+    command = [manager, f"--kubeconfig={plane.admin_kubeconfig}", f"--config={folder / 'config.json'}"]
     process = Component(command, folder / "kueue.log")
     try:
         process.wait_until(lambda: listens(webhook_port))

@@ -27,7 +27,7 @@ from hack.federation.helm import (
     run,
 )
 from hack.federation.operators import GROUP, make, names, resource
-from hack.kube.build import MONITORING, cache
+from hack.kube.build import cache
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import wait_until
 from tests import releases
@@ -126,14 +126,21 @@ def replace(path: Path, old: str, new: str) -> None:
 # ---------------------------------------------------------------- validation
 
 
+def any_content(kind: str) -> Manifest:
+    """Define a kind of the Prometheus Operator without its fields, which tests/charts/test_monitoring.py checks."""
+    group, plural = "monitoring.coreos.com", f"{kind.lower()}s"
+    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    spec = {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural}, "versions": [version]}
+    return {"metadata": {"name": f"{plural}.{group}"}, "spec": spec}
+
+
 @pytest.fixture(scope="module")
 def strict(with_crds: Sequence[ControlPlane], _helm: None) -> ControlPlane:
     """A cluster with all kinds that the charts use, and a namespace that enforces the restricted standard."""
     plane = with_crds[0]
-    kinds = cache() / "bin" / MONITORING
-    for name in MONITORS:
-        path = kinds / f"monitoring.coreos.com_{name.lower()}s.yaml"
-        run_kubectl(plane, "apply", "--server-side", "-f", str(path))
+    for kind in MONITORS:
+        make(plane, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", any_content(kind))
     run_kubectl(plane, "wait", "--for=condition=Established", "crd", "--all")
     make(plane, "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": RESTRICTED}})
     for part in CHARTS:

@@ -1,14 +1,14 @@
-"""Trainers and inspections behind a real Kueue. Run it with `make kueue`, which builds Kueue first."""
+"""Trainers and inspections behind a real Kueue. Run it with `make kueue`; see hack/kube/README.md."""
 
 from __future__ import annotations
 
 import pytest
 from hack.federation.operators import POLICY, end_pod, make, the_pod
-from hack.kube.kueue import GROUP, kueue
+from hack.kube.kueue import GROUP, MISSING, kueue, supplied
 from hack.kube.nodes import GPU
 from hack.kube.waiting import wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.cluster, pytest.mark.skipif(supplied() is None, reason=MISSING)]
 
 
 def make_queue(plane, namespace):
@@ -56,7 +56,7 @@ def timed_out(plane, namespace):
 def test_a_trainer_waits_for_quota_and_resumes_after_preemption_and_an_inspection_is_not_evicted(federation, tmp_path):
     datasets = [POLICY["datasets"][0] | {"share": "statistics"}]
     north, hospital = federation.invite("north", {**POLICY, "datasets": datasets, "queue": "gpus"}), federation.hospital
-    with kueue(hospital, tmp_path / "kueue"):
+    with kueue(supplied(), hospital, tmp_path / "kueue"):
         make_queue(hospital, north)
         earlier = start_urgent_work(hospital, north, "earlier")
         federation.start_hub()

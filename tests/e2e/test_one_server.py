@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -11,14 +12,17 @@ import pytest
 import yaml
 from hack.federation.installation import DOMAIN, ROOT, archives, ended
 from hack.kube import essentials
-from hack.kube.build import build, cache
+from hack.kube.build import cache
 from hack.kube.component import Component
 from hack.kube.container_runtime import PAUSE, unmount_below
 from hack.kube.machine import make_cgroup
 from hack.kube.network import Namespace
 from hack.kube.waiting import PATIENCE_S, wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+K3S = os.environ.get("FEDWARD_TEST_K3S")
+MISSING = "no k3s: set FEDWARD_TEST_K3S to a folder with k3s and its install.sh; see hack/kube/README.md"
+
+pytestmark = [pytest.mark.e2e, pytest.mark.thorough, pytest.mark.skipif(not K3S, reason=MISSING)]
 
 HUB = "10.200.0.1"
 NAME = "fw-server"
@@ -41,8 +45,7 @@ install -D --target-directory /etc/cni/net.d pods.conflist
 install -D --target-directory /var/lib/rancher/k3s/agent/etc/containerd config-v3.toml.tmpl
 install -D --target-directory /usr/local/bin systemctl
 cp containerd-here.toml /etc
-mkdir -p /run/systemd/system /usr/local/lib/k3s
-for name in containerd crictl ctr k3s-server kubectl; do ln -s "$1" /usr/local/lib/k3s/$name; done
+mkdir -p /run/systemd/system
 touch ready
 exec sleep infinity
 """
@@ -74,14 +77,8 @@ case $1 in
   restart) setsid bash -c "$(sed -n '/^ExecStart=/,$ {s/^ExecStart=//; p}' $unit)" &>/var/log/k3s.log </dev/null & ;;
 esac
 """,
-    "k3s": """#!/bin/bash
-case $1 in
-  kubectl | ctr) exec "/usr/local/lib/k3s/$1" "${@:2}" ;;
-  *) PATH=/usr/local/lib/k3s:$PATH exec k3s-server "$@" ;;
-esac
-""",
 }
-"""What namespaces take in place of a machine, and stand-ins for systemd and for k3s' launcher."""
+"""What namespaces take in place of a machine, and a stand-in for systemd."""
 
 
 class Server:
@@ -96,7 +93,7 @@ class Server:
         self._network.wire(hub, "server")
         make_cgroup(NAME)
         unshare = ("unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
-        command = [*self._network.host.enter, *unshare, "bash", "-c", SETUP, folder, cache() / "bin/k3s"]
+        command = [*self._network.host.enter, *unshare, "bash", "-c", SETUP, folder]
         self._init = Component(command, folder / "init.log", "server")
         self._init.wait_until((folder / "ready").exists)
         (pid,) = Path(f"/proc/{self._init.pid}/task/{self._init.pid}/children").read_text().split()
@@ -129,7 +126,8 @@ def server(federation, tmp_path_factory):
 @pytest.fixture
 def bundle(federation, tmp_path):
     """The folder of docs/how-to/one-server.md: the unpacked bundle, and k3s with its installer, helm and images."""
-    build(cache(), ["k3s"])
+    downloaded = [Path(K3S) / name for name in ("k3s", "install.sh")]
+    assert all(file.is_file() for file in downloaded), MISSING
     for name, archive in archives().items():
         (tmp_path / f"{name}.tar").symlink_to(archive)
     for name in ("charts", "scripts"):
@@ -137,11 +135,8 @@ def bundle(federation, tmp_path):
     (tmp_path / "k3s").mkdir()
     binaries = cache() / "bin"
     needed = essentials.archives(binaries, federation.folder / "essentials")
-    for file in (binaries / "helm", cache() / "k3s/install.sh", *needed):
+    for file in (binaries / "helm", *downloaded, *needed):
         (tmp_path / "k3s" / file.name).symlink_to(file.resolve())
-    launcher = tmp_path / "k3s/k3s"
-    launcher.write_text(FILES["k3s"])
-    launcher.chmod(0o755)
     return tmp_path
 
 

@@ -13,8 +13,9 @@ import pytest
 @pytest.mark.skip(reason="no helm: run make kube")
 def test_chart(): ...
 
-def test_scans():
-    pytest.skip("set FEDWARD_TEST_DATA")
+@pytest.mark.parametrize("supplied", ["DATA", "K3S", "KUEUE"])
+def test_optional(supplied):
+    pytest.skip(f"set FEDWARD_TEST_{supplied}")
 """
 
 
@@ -27,5 +28,5 @@ def test_only_a_missing_prerequisite_fails_and_only_when_strict(tmp_path, strict
     done = subprocess.run(command, cwd=tmp_path, env=environment)
     summary = (tmp_path / "skipped").read_text()
     assert done.returncode == (1 if strict else 0)
-    assert "1 set FEDWARD_TEST_DATA" in summary
+    assert all(f"1 set FEDWARD_TEST_{name}" in summary for name in ("DATA", "K3S", "KUEUE"))
     assert ("1 no helm: run make kube" in summary) == (not strict)
