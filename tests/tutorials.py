@@ -9,14 +9,32 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 
 
-def text(page):
-    """Return a tutorial, or another page by its path below `docs`."""
-    return (ROOT / "docs" / (page if "/" in page else f"tutorials/{page}")).read_text(encoding="utf-8")
+def text(page, heading=None):
+    """Return a tutorial, or another page by its path below `docs`; with `heading`, only that section."""
+    whole = (ROOT / "docs" / (page if "/" in page else f"tutorials/{page}")).read_text(encoding="utf-8")
+    return whole if heading is None else sections(whole)[heading]
 
 
-def commands(page):
+def sections(markdown):
+    """Return the text from each heading to the next one of any level, by heading."""
+    found, heading, is_code = {}, "", False
+    for line in markdown.splitlines(keepends=True):
+        if line.lstrip().startswith("```"):
+            is_code = not is_code
+        elif not is_code and re.match("#+ ", line):
+            heading = line.lstrip("#").strip()
+        found[heading] = found.get(heading, "") + line
+    return found
+
+
+def commands(page, heading=None):
     """Return the lines after a `$` prompt, each with its continuation lines."""
-    return re.findall(r"^\$ ((?:.*\\\n)*.*)", text(page), re.MULTILINE)
+    return re.findall(r"^ *\$ ((?:.*\\\n)*.*)", text(page, heading), re.MULTILINE)
+
+
+def yaml_blocks(page, heading=None):
+    """Return the texts of the blocks of YAML."""
+    return re.findall(r"^```yaml\n(.*?)^```", text(page, heading), re.MULTILINE | re.DOTALL)
 
 
 def run(lines, folder, **variables):

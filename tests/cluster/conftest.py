@@ -16,7 +16,7 @@ from hack.kube.control_plane import free_ports
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 
-_numbers = itertools.count()
+numbers = itertools.count()
 
 
 @contextlib.contextmanager
@@ -60,7 +60,7 @@ def with_crds(hub, hospital):
 @pytest.fixture
 def federation(with_crds, tmp_path):
     """A federation without sites or operators; operators that a test starts are stopped after it."""
-    made = Federation(*with_crds, tmp_path, next(_numbers))
+    made = Federation(*with_crds, tmp_path, next(numbers))
     try:
         yield made
     finally:
@@ -104,7 +104,7 @@ def kubectl(hub):
 @pytest.fixture
 def namespace(kubectl):
     """A new namespace, deleted after the test."""
-    name = f"test-{next(_numbers)}"
+    name = f"test-{next(numbers)}"
     assert kubectl("create", "namespace", name).returncode == 0
     yield name
     kubectl("delete", "namespace", name, "--wait=false")

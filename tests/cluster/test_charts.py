@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import yaml
-from hack.federation.commands import run_kubectl
+from hack.federation.commands import environment, run_kubectl
 from hack.federation.helm import (
     CHARTS,
     MISSING,
@@ -26,11 +26,12 @@ from hack.federation.helm import (
     render,
     run,
 )
-from hack.federation.operators import GROUP, make, names, resource
+from hack.federation.operators import GROUP, make, make_volume, names, resource
 from hack.kube.build import cache
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import wait_until
-from tests import releases
+from hack.releases import RELEASES
+from tests import releases, tutorials
 from tests.charts import jobs
 from tests.cluster.conftest import control_plane
 
@@ -445,20 +446,21 @@ def test_definitions_of_another_owner_are_named_and_nothing_is_installed(clinic:
     assert clinic.look("deployment", "fedward-gateway")
 
 
-def test_the_administrator_of_one_namespace_installs_upgrades_and_uninstalls(clinic: Cluster) -> None:
+def test_the_administrator_of_one_namespace_installs_upgrades_and_uninstalls(clinic: Cluster, tmp_path: Path) -> None:
     clear(clinic)
     files = ("--values", VALUES / "site/defaults.yaml", "--values", DATA, "--set", "crds.enabled=false")
     staff = Cluster("site", clinic.plane, clinic.plane.kubeconfig("ann"))
     run_kubectl(clinic.plane, "create", "namespace", NAMESPACE)  # unless another test did
 
     # What the administrator of the cluster runs.
-    kinds = run("template", CHARTS["site"], *files[:2], "--show-only", "templates/crds.yaml")
+    (tmp_path / "charts").symlink_to(ROOT / "charts")
+    (tmp_path / "north.yaml").symlink_to(VALUES / "site/defaults.yaml")
+    tutorials.run(tutorials.commands("how-to/hospital-admin.md", "Your cluster"), tmp_path, **environment(clinic.plane))
     for command in (
-        ("apply", "--server-side", "-f", "-"),
         ("wait", "--for=condition=Established", "crd", "--all"),
         ("create", "rolebinding", "ann", "--clusterrole=admin", "--user=ann", f"--namespace={NAMESPACE}"),
     ):
-        done = run_kubectl(clinic.plane, *command, manifest=kinds)
+        done = run_kubectl(clinic.plane, *command)
         assert done.returncode == 0, done.stderr
     may = ("auth", "can-i", "patch", "sitepolicies/status", "--as=ann", f"--namespace={NAMESPACE}")
     wait_until("the permissions are granted", lambda: run_kubectl(clinic.plane, *may).returncode == 0)
@@ -498,3 +500,31 @@ def test_the_first_release_is_upgraded_with_its_values_and_keeps_its_public_serv
             labels = cluster.look("deployment", name)["spec"]["template"]["metadata"]["labels"].items()
             assert cluster.look("networkpolicy", name)["spec"]["podSelector"]["matchLabels"].items() <= labels
         assert service["spec"]["selector"].items() <= labels
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("_helm")
+def test_the_manuals_commands_upgrade_the_previous_release_and_keep_its_values(tmp_path: Path) -> None:
+    tree = releases.unpacked(RELEASES[-1])
+    hub, site, doctor = tutorials.commands("how-to/upgrading.md", "Upgrade")
+    (tmp_path / "charts").symlink_to(ROOT / "charts")
+    own = {"hub": ("fedward",), "site": ("fedward-site", "--values", DATA, "--set", "crds.enabled=false")}
+    with control_plane(tmp_path / "plane", "previous") as plane:
+        cluster, access = Cluster("hub", plane), ("--kubeconfig", plane.admin_kubeconfig, "--namespace", NAMESPACE)
+        for claim in CLAIMS:
+            make_volume(plane, NAMESPACE, claim)
+        for part, (release, *more) in own.items():
+            values = ("--values", tree / f"tests/charts/values/{part}/defaults.yaml", "--set", "operator.replicas=2")
+            run("install", release, tree / "charts" / CHARTS[part].name, "--create-namespace", *values, *more, *access)
+            assert run_kubectl(plane, "wait", "--for=condition=Established", "crd", "--all").returncode == 0
+        policy = cluster.look("spol", "north")
+
+        tutorials.run([hub, site, f"kubectl rollout status deployment -n {NAMESPACE}"], tmp_path, **environment(plane))
+
+        for part, chart in CHARTS.items():
+            operator = cluster.look("deployment", f"fedward-{part}-operator")["spec"]
+            version = yaml.safe_load((chart / "Chart.yaml").read_text())["appVersion"]
+            assert operator["template"]["spec"]["containers"][0]["image"].endswith(f":{version}")
+            assert operator["replicas"] == 2
+        assert cluster.look("spol", "north")["metadata"]["uid"] == policy["metadata"]["uid"]
+        assert "PolicyDiffers" not in tutorials.run([doctor], tmp_path, **environment(plane))

@@ -2,24 +2,26 @@
 
 import json
 import os
+import shlex
 import sys
-from datetime import UTC, datetime
 
+import numpy as np
 import pytest
-from hack.federation.operators import POLICY, end_pod, make, make_volume, read_secret, the_pod
+from hack.federation.operators import POLICY, end_pod, make, make_volume, the_pod
 from hack.kube.build import binaries
 from hack.kube.waiting import wait_until
+from PIL import Image
+from tests import tutorials
+from tests.cluster.hospital import write_cohort
 from tests.process.in_process import fedward
 
 from fedward_cli.cluster.kubectl import kubectl
-from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.erasure import PendingRecords
 from fedward_operator import conditions, naming
-from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, CohortRecord, Member, key_id, pseudonym
-from fedward_protocol.plan import JobIdentity
 
 pytestmark = pytest.mark.cluster
 
+PAGE = "how-to/withdrawal.md"
 KUBECTL = """#!/bin/sh
 [ "$1" = exec ] || exec {kubectl} "$@"
 while [ "$1" != /state ]; do shift; done
@@ -54,22 +56,26 @@ def kinds_of_trainers(site):
 
 
 def test_the_volume_of_a_job_without_a_cohort_is_deleted_once_the_job_has_ended(federation, north, tmp_path):
-    hospital, store = federation.hospital, CohortStore(tmp_path / "state")
-    key = read_secret(hospital, north, naming.COHORT_KEY)[KEY_FILE]
-    earlier = JobIdentity(name="earlier", namespace="research", uid="uid-00001")
-    store.write_record(CohortRecord(job=earlier, dataset="brats", fixed_at=datetime.now(UTC)))
-    member = Member(pseudonym(key, "P1_a"), pseudonym(key, "P1"), "training")
-    store.write_cohort(earlier.uid, Cohort(key_id(key), (member,)))
-    erase = ("audit", "patient", "-n", north, "--erase")
+    hospital = federation.hospital
+    write_cohort(hospital, north, tmp_path / "state", "brats", "P0017")
+    show, erase = (
+        shlex.split(command.replace("-n fedward", f"-n {north}"))[1:]
+        for (command,) in (
+            tutorials.commands(PAGE, "2. See what is held"),
+            tutorials.commands(PAGE, "3. Erase the copies"),
+        )
+    )
     job = f"{federation.namespace}/brain"
 
-    assert f"fedward decline {job}" in fedward(*erase, "P1", code=1)
+    held = fedward(*show)
+    assert ("research/earlier" in held, job in held) == (True, True), held
+    assert f"fedward decline {job}" in fedward(*erase, code=1)
     end_pod(hospital, the_pod(hospital, north, "trainer"), 0)
     wait_until("its end", lambda: conditions.find_outcome(federation.site_job("brain", north)["status"]["conditions"]))
-    assert "--only" in fedward(*erase, "misspelt", code=1)
+    assert "--only" in fedward(*(each.replace("P0017", "misspelt") for each in erase), code=1)
     assert kinds_of_trainers(north) == {"PersistentVolumeClaim", "Job", "Pod"}
 
-    fedward(*erase, "P1")
+    fedward(*erase)
 
     assert kinds_of_trainers(north) == set()
     scans = hospital.request("GET", f"/api/v1/namespaces/{north}/persistentvolumeclaims/scans")
@@ -77,3 +83,19 @@ def test_the_volume_of_a_job_without_a_cohort_is_deleted_once_the_job_has_ended(
     recorded = []
     PendingRecords(tmp_path / "state").flush(lambda event, facts: recorded.append((event, facts["job"])))
     assert recorded == [("erased", job)]
+
+
+@pytest.mark.parametrize(("line", "is_known"), [("P0017", True), ("Q9999", False)])
+def test_the_manuals_check_warns_of_an_opt_out_that_fits_nobody(tmp_path, line, is_known):
+    mask = np.pad(np.ones((12, 12), np.uint8), 10)
+    for number in range(14, 20):
+        picture = np.random.default_rng(number).integers(100, size=mask.shape, dtype=np.uint8) + 100 * mask
+        for folder, values in (("images", picture), ("masks", np.roll(mask, number - 17, 0))):
+            (tmp_path / folder).mkdir(exist_ok=True)
+            Image.fromarray(values).save(tmp_path / f"{folder}/P00{number}.png")
+    (tmp_path / "opt-out.txt").write_text(f"{line}\n")
+    (command,) = tutorials.commands(PAGE, "1. Keep the patient out of jobs")
+
+    printed = fedward(*(each.replace("/data/liver", str(tmp_path)) for each in shlex.split(command)[1:]))
+
+    assert ("OptOutUnknown" not in printed) == is_known, printed

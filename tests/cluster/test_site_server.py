@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import subprocess
 
 import pytest
@@ -12,6 +13,7 @@ from hack.federation.helm import MISSING, ROOT, VALUES, helm
 from hack.federation.operators import end_pod, make_volume, the_pod
 from hack.kube.build import binaries
 from hack.kube.waiting import PATIENCE_S, wait_until
+from tests import tutorials
 from tests.cluster.conftest import control_plane
 
 pytestmark = [
@@ -34,7 +36,7 @@ def plane(tmp_path_factory):
 
 @pytest.fixture
 def install(plane, tmp_path):
-    """Start the script with the arguments for one data set; its images are imported into a log."""
+    """Start the manual's command with a folder of scans; its images are imported into a log."""
     kubectl = f"{binaries()}/kubectl --kubeconfig {plane.admin_kubeconfig}"
     commands = {
         "k3s": f"""[ "$1" != kubectl ] || exec {kubectl} "${{@:2}}"
@@ -48,13 +50,16 @@ def install(plane, tmp_path):
     for name, command in commands.items():
         (tmp_path / name).write_text(f"#!/bin/bash\n{command}\n")
         (tmp_path / name).chmod(0o755)
-    policy = {"datasets": [{"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": "scans"}}}]}
+    policy = {"datasets": [{"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": "liver-scans"}}}]}
     (tmp_path / "data.yaml").write_text(json.dumps({"policy": policy}))
+    (tmp_path / "north.yaml").symlink_to(VALUES / "site/defaults.yaml")
+    (command,) = tutorials.commands("how-to/one-server.md", "One server without Kubernetes")
+    script, *arguments = shlex.split(command.removeprefix("sudo "))
 
     def start(folder, gpus="580.65.06, 7.5"):
-        files = [VALUES / "site/defaults.yaml", tmp_path / "data.yaml", f"scans={folder}"]
         return subprocess.Popen(
-            [ROOT / "scripts/site_server.sh", *files],
+            [ROOT / script, *(each.replace("/data/liver", str(folder)) for each in arguments)],
+            cwd=tmp_path,
             env={"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOME": str(tmp_path), "GPUS": gpus},
             stderr=subprocess.PIPE,
             text=True,
@@ -83,11 +88,11 @@ def test_the_site_is_installed_and_a_second_run_changes_nothing(plane, install, 
         finally:
             script.kill()
         assert script.returncode == 0, errors
-        wait_until("the claim is bound", lambda: look(plane, "pvc", "scans")["status"]["phase"] == "Bound")
+        wait_until("the claim is bound", lambda: look(plane, "pvc", "liver-scans")["status"]["phase"] == "Bound")
         gateway = look(plane, "deployment", "fedward-gateway")
         generations.append(gateway["metadata"]["generation"])
     assert generations[0] == generations[1]
-    assert look(plane, "pv", "fedward-scans")["spec"]["hostPath"]["path"] == str(scans)
+    assert look(plane, "pv", "fedward-liver-scans")["spec"]["hostPath"]["path"] == str(scans)
     image = gateway["spec"]["template"]["spec"]["containers"][0]["image"]
     log = (tmp_path / "ctr.log").read_text().splitlines()
     assert f"ctr images label {image} io.cri-containerd.pinned=pinned" in log

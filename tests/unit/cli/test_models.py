@@ -56,13 +56,13 @@ def liver_plan(uid="uid-00001", local=()):
     return plan.model_copy(update={"job": job, "model": plan.model.model_copy(update={"local": local})})
 
 
-def keep(root, plan, more=None, problem=""):
+def keep(root, plan, more=None, problem="", weights=WEIGHTS):
     """Write a job's folder of a store."""
 
     def described(content):
         return KeptFile(sha256=hashlib.sha256(content).hexdigest(), nbytes=len(content), round=7)
 
-    files = {"plan.json": plan.canonical()} | ({} if problem else {"model.safetensors": WEIGHTS}) | (more or {})
+    files = {"plan.json": plan.canonical()} | ({} if problem else {"model.safetensors": weights}) | (more or {})
     folder = root / "models" / plan.digest().hex()
     Receipt(
         job=plan.job,
@@ -70,7 +70,7 @@ def keep(root, plan, more=None, problem=""):
         dataset="organs",
         plan_digest=folder.name,
         received_at=datetime(2030, 1, 2, tzinfo=UTC),
-        model=described(WEIGHTS),
+        model=described(weights),
         needs_local=bool(plan.model.local),
         files={name: described(content) for name, content in files.items()},
         problem=problem,

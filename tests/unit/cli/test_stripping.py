@@ -1,8 +1,12 @@
 """A linear head's gradients and exact statistics reach neither a stripped copy nor the sites of a later job."""
 
+import hashlib
+import shlex
+
 import numpy as np
 import pytest
 from sklearn.metrics import roc_auc_score
+from tests import tutorials
 from tests.process.in_process import fedward
 from tests.unit.imaging.classification.factories import classifier_plan
 from tests.unit.protocol.configuration.test_classification import hospital
@@ -39,8 +43,17 @@ def weights(tmp_path):
 
 def stripped(weights):
     copy = weights.with_name(f"copy of {weights.name}")
-    fedward("models", "strip", weights, "--out", copy)
+    (command,) = tutorials.commands("how-to/upgrading.md", "Models of 0.5 show whose scans trained them")
+    fedward(*({"MODEL": weights, "COPY": copy}.get(each, each) for each in shlex.split(command)[1:]))
     return copy
+
+
+def test_the_manuals_command_prints_the_digest_of_the_original(weights, tmp_path):
+    original = hashlib.sha256(weights.read_bytes()).hexdigest()
+    stripped(weights).replace(weights)
+    (command,) = tutorials.commands("how-to/models.md", "The folder")
+    tutorials.run([f"{command} > digest"], tmp_path)
+    assert (tmp_path / "digest").read_text() == original
 
 
 def test_a_stripped_head_predicts_the_same_and_still_finds_another_kind_of_scan(weights):
