@@ -92,6 +92,7 @@ def test_own_code_needs_a_new_approval_once_another_network_policy_is_accepted(f
     federation.submit("brain", [north], image="example.org/own:1")
     federation.approve("brain", north)
     wait_until("a trainer", lambda: jobs(federation.hospital, north))
+    wait_until("the approval is recorded", lambda: "approval" in federation.site_job("brain", north)["status"])
 
     operator.stop()
     federation.restart(operator, more=["--accept-network-policy=allow-dns@0123456789abcdef"])

@@ -225,6 +225,6 @@ def _kept_here(subject: Subject, account: Account) -> Iterator[str]:
     else:
         yield f"{_RESULTS} have NO TIME LIMIT; your policy can set one (retentionDays)."
     if models := DEFAULT_KEEP if policy.keep_models is None else policy.keep_models:
-        yield f"Your hospital keeps its {models} latest trained model{'s' * (models > 1)}."
+        yield f"Your hospital keeps each team's {models} latest trained model{'s' * (models > 1)}."
     yield "The log of what was sent, and a list of who took part under pseudonyms, stay for good."
     yield "Erasing needs Fedward 0.5 or later at your hospital."

@@ -15,13 +15,16 @@ from pathlib import Path
 from typing import Any
 
 from fedward_node.gateway.accounting import Cost
-from fedward_node.gateway.audit import read_genesis
+from fedward_node.gateway.audit import read_genesis, sealed_records
 from fedward_node.gateway.ledger import Ledger, Note, SentScores, SentUpdate
 from fedward_protocol.privacy.gaussian import gaussian_mu
 from fedward_protocol.site_events import COHORT_KEY_ID, RESTORED
 
 SETTLE = "fedward audit settle"
 ARCHIVE = "fedward audit archive"
+
+VERSION = "gateway_version"
+"""The fact with which gateways from 0.6 on record their start."""
 
 _ROUNDED_UP = 1 + 1e-6
 """More than the error of `gaussian_mu`, so that a cost that is read back is never below the original."""
@@ -78,6 +81,11 @@ def find_obstacles(ledger: Ledger, audit: Path, installation: Installation, unch
             "the Secret fedward-cohort-key has another key than before, so no earlier cohort can be searched; "
             f"restore the Secret and restart the operator, or run {SETTLE} --accept-loss"
         )
+
+
+def is_of_earlier_release(ledger: Ledger, audit: Path) -> bool:
+    """Return whether no gateway of 0.6 or later has used the ledger or the audit log."""
+    return ledger.note(Note.CHAIN) is None and not any(VERSION in each["facts"] for each in sealed_records(audit))
 
 
 def note_origin(ledger: Ledger, audit: Path, installation: Installation) -> None:

@@ -8,20 +8,41 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from importlib.metadata import version
 from pathlib import Path
 from threading import Lock
 
 from cryptography.hazmat.primitives import hashes
 from pydantic import JsonValue
 
-from fedward_node.gateway.audit import AuditLog, sealed_records, wait_for_writer
-from fedward_node.gateway.continuity import ARCHIVE, Installation, count_uncharged, find_obstacles, note_origin
+from fedward_node.gateway.audit import AuditLog, find_damage, sealed_records, wait_for_writer
+from fedward_node.gateway.continuity import (
+    ARCHIVE,
+    VERSION,
+    Installation,
+    count_uncharged,
+    find_obstacles,
+    is_of_earlier_release,
+    note_origin,
+)
 from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.policies import charge_missing
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.reasons import Reason, RefusedError
 
+_VERSION = version("fedward")
 _RETRY_S = 60.0
 """The pause between attempts to open the log, each of which reads all of it."""
+
+_SETTLED_BY_UPGRADE: Mapping[str, JsonValue] = {
+    "by": "The gateway",
+    "reason": "after the upgrade, the ledger lacked rounds that the audit log records",
+    "copies": [],
+    "restored_records": 0,
+    "renamed": {},
+    "retired": [],
+    "lost": [],
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +74,7 @@ class Paths:
         certificate = CertificateFolder(self.tls).current()
         fingerprint = certificate.x509.fingerprint(hashes.SHA256()).hex()
         identity = certificate.identity
-        return {"site": identity.name, "federation": identity.federation, "certificate": fingerprint}
+        return {"site": identity.name, "federation": identity.federation, "certificate": fingerprint, VERSION: _VERSION}
 
 
 def explain_damage(cause: str) -> str:
@@ -137,6 +158,8 @@ class GuardedLog:
         self._close(self.obstacle or "the audit log is being verified")
         ledger, folder = self._paths.ledger(), self._paths.audit
         uncharged = count_uncharged(ledger, sealed_records(folder))
+        charged = self._catch_up(ledger, installation) if uncharged and not self._is_local else None
+        uncharged = 0 if charged else uncharged
         self._show_uncharged(uncharged)
         if not self._is_local and (obstacles := list(find_obstacles(ledger, folder, installation, uncharged))):
             self._close(". Also, ".join(obstacles))
@@ -146,9 +169,22 @@ class GuardedLog:
         except RefusedError as refused:
             self._close(refused.detail if self._is_local else explain_damage(refused.detail))
             return
+        if charged:
+            self._log.append("settled", {**_SETTLED_BY_UPGRADE, "charged": charged})
         if not self._is_local:
             note_origin(ledger, folder, installation)
         self.obstacle, self._retry_at = None, math.inf
+
+    def _catch_up(self, ledger: Ledger, installation: Installation) -> dict[str, JsonValue] | None:
+        """Charge the rounds that the ledger lost under an earlier release; None if a person has to settle them.
+
+        Such a site went on sending, so an upgrade must not stop it. Its budgets then refuse what they do not cover.
+        """
+        folder = self._paths.audit
+        has_other_obstacle = any(find_obstacles(ledger, folder, installation, 0))
+        if has_other_obstacle or not is_of_earlier_release(ledger, folder) or find_damage(folder):
+            return None
+        return charge_missing(self._paths.state, [folder])
 
     def _close(self, obstacle: str) -> None:
         self.obstacle, self._retry_at = obstacle, time.monotonic() + _RETRY_S

@@ -30,7 +30,7 @@ from fedward_node.gateway.continuity import (
 from fedward_node.gateway.guarded_log import Paths, explain_damage, paused_gateway
 from fedward_node.gateway.ledger import Note
 from fedward_node.gateway.log_copies import digest_log, log_files, receive_log, send_log
-from fedward_node.gateway.policies import Policies, explain_removal
+from fedward_node.gateway.policies import Policies, charge_missing, explain_removal
 from fedward_node.gateway.readiness import find_problem
 from fedward_protocol.files import replacing
 from fedward_protocol.pki import CertificateFolder
@@ -79,7 +79,7 @@ def begin_chain(paths: Paths, digest: str, decision: Facts) -> Facts:
         "head": found.head,
         "broken": found.broken and found.broken.replace(f"{paths.audit}/", ""),
     }
-    facts = paths.origin() | decision | {"follows": follows, "charged": _charge(paths, [paths.audit])}
+    facts = paths.origin() | decision | {"follows": follows, "charged": charge_missing(paths.state, [paths.audit])}
     # The summary of the new chain needs these to state the patients' guarantee.
     facts["unbounded"] = [name for name in ledger.datasets() if ledger.has_unbounded_updates(name)]
     facts["spent_delta"] = {name: ledger.reported_delta(name) for name in ledger.datasets()}
@@ -135,7 +135,7 @@ def settle(
         raise ValueError(f"{'; '.join(map(str, lost))}. Supply what is missing, or go on with --accept-loss")
 
     facts = decision | {
-        "charged": _charge(paths, [*copies, paths.audit]),
+        "charged": charge_missing(paths.state, [*copies, paths.audit]),
         "copies": [verify(copy).head for copy in copies],
         "restored_records": verify(log).records - verify(paths.audit).records,
         "renamed": {name: successor for name, successor in successors.items() if successor},
@@ -151,18 +151,6 @@ def settle(
         policies.settle(name, successor)
     note_origin(ledger, paths.audit, installation)
     return facts
-
-
-def _charge(paths: Paths, logs: Sequence[Path]) -> Facts:
-    """Add to the privacy ledger what these audit logs record as sent and the ledger lacks.
-
-    Return the number of added rounds for each data set.
-    """
-    ledger = paths.ledger()
-    missing = find_uncharged(ledger, chain.from_iterable(map(sealed_records, logs)))
-    Policies(paths.state).remember(each.dataset for each in missing)
-    ledger.charge_sent(missing)
-    return dict(count_rounds(missing))
 
 
 def _check_names(paths: Paths, successors: Mapping[str, str | None], copies: Sequence[Path]) -> None:

@@ -88,10 +88,12 @@ class ModelStore:
     def surplus(self, newest: Receipt, keep: int) -> list[Receipt]:
         """Return the records of the older jobs to delete, so that `keep` jobs remain, including `newest`.
 
-        Jobs with and without a weights file are counted separately, so that a failed delivery never displaces a model.
+        Each namespace at the hub is counted separately, so that one team's jobs never displace another's models. So
+        are jobs with and without a weights file, so that a failed delivery never displaces a model.
         """
         others = [each for each in list_models(self._root).models if each.plan_digest != newest.plan_digest]
-        alike = [each for each in others if (MODEL in each.files) == (MODEL in newest.files)]
+        of_team = [each for each in others if each.job.namespace == newest.job.namespace]
+        alike = [each for each in of_team if (MODEL in each.files) == (MODEL in newest.files)]
         return alike[keep - 1 :]
 
     def remove(self, receipt: Receipt) -> None:

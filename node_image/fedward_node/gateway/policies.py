@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
 from pydantic import JsonValue
 
-from fedward_node.gateway.continuity import SETTLE
+from fedward_node.gateway.audit import sealed_records
+from fedward_node.gateway.continuity import SETTLE, count_rounds, find_uncharged
 from fedward_node.gateway.erasure import Append
 from fedward_node.gateway.ledger import Ledger, Note
 from fedward_protocol.files import write_file
@@ -94,6 +96,18 @@ class Policies:
 
     def _order(self) -> dict[str, int]:
         return self._ledger.note(Note.DATASETS) or {}
+
+
+def charge_missing(state: Path, logs: Sequence[Path]) -> dict[str, JsonValue]:
+    """Add to the privacy ledger what these audit logs record as sent and the ledger lacks.
+
+    Return the number of added rounds for each data set.
+    """
+    ledger = Ledger(state / "ledger.db")
+    missing = find_uncharged(ledger, chain.from_iterable(map(sealed_records, logs)))
+    Policies(state).remember(each.dataset for each in missing)
+    ledger.charge_sent(missing)
+    return dict(count_rounds(missing))
 
 
 def explain_removal(name: str, others: Iterable[str]) -> str:

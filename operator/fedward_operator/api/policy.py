@@ -344,8 +344,8 @@ class SitePolicySpec(Resource):
         None,
         ge=0,
         le=1000,
-        description="Number of completed jobs whose models the site keeps (fedward models); 10 if left out. With 0 it "
-        "receives no more. A change restarts running trainers",
+        description="Number of completed jobs of each namespace at the hub whose models the site keeps (fedward "
+        "models); 10 if left out. With 0 it receives no more. A change restarts running trainers",
     )
     keep_case_scores: bool | None = Field(
         None,

@@ -269,8 +269,9 @@ def is_approval_outdated(job: SiteJobView, spec: SiteJobSpec, accepted: Collecti
     """Return whether a job with the researcher's own code needs a new approval, because its network access has grown.
 
     That is so if `accepted`, the NetworkPolicies that the hospital tolerates, has gained one since the approval.
+    Releases before 0.6 recorded no list, so their approvals cover the one that the upgrade finds.
     """
-    is_new = not set(accepted) <= set(job.status.get("acceptedNetworkPolicies") or ())
+    is_new = not set(accepted) <= set(job.status.get("acceptedNetworkPolicies", accepted))
     return is_new and find_approval(job, spec) is not None and runs_own_code(spec)
 
 

@@ -126,8 +126,8 @@ class SiteJobReconciler:
             await self._stop(name)
         expiry_s = await self._expire(job, seen, decision.stage, policy)
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
-        if "approval" in status and (accepted := self._settings.accept_network_policy):
-            status["acceptedNetworkPolicies"] = sorted(accepted)
+        if "approval" in status:  # also an empty list, because a missing one marks an approval of an earlier release
+            status["acceptedNetworkPolicies"] = sorted(self._settings.accept_network_policy)
         if (until := offered_until(job, policy)) is not None:
             status["offeredUntil"] = conditions.show_time(until)
         # All sites of a job wait for this one's admission.

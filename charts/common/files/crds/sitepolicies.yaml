@@ -608,8 +608,8 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
               keepModels:
                 type: integer
-                description: Number of completed jobs whose models the site keeps (fedward models); 10 if left out. With 0
-                  it receives no more. A change restarts running trainers
+                description: Number of completed jobs of each namespace at the hub whose models the site keeps (fedward models);
+                  10 if left out. With 0 it receives no more. A change restarts running trainers
                 minimum: 0
                 maximum: 1000
               keepCaseScores:

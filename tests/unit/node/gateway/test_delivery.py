@@ -134,6 +134,16 @@ async def test_the_policy_sets_how_many_are_kept(site, hub):
     assert len(hub.fetches) == 3
 
 
+async def test_the_jobs_of_one_namespace_displace_no_model_of_another(site):
+    await complete(site, "uid-heart", keep_models=1)
+    (first,) = receipts(site)
+    of_other_team = first.model_copy(update={"job": first.job.model_copy(update={"namespace": "heart"})})
+    of_other_team.write(site.folder / "gateway/models" / first.plan_digest)
+    for uid in ("uid-liver-1", "uid-liver-2"):
+        await complete(site, uid, keep_models=1)
+    assert [each.job.uid for each in receipts(site)] == ["uid-liver-2", "uid-heart"]
+
+
 async def test_nothing_is_received_without_an_audit_record(site, hub):
     call = await site.connect()
     site.audit.is_broken = True

@@ -155,6 +155,30 @@ def test_a_restored_ledger_cannot_spend_the_budget_twice(pod, is_lost):
         pod.spend("second", 7)
 
 
+@pytest.mark.parametrize("is_rebuilt", [False, True])
+def test_an_upgrade_charges_what_the_ledger_lost_under_an_earlier_release_and_goes_on(pod, is_rebuilt):
+    pod.put_back("audit")
+    pod.log = AuditLog(pod.paths.audit, {"site": SITE})  # as 0.5 begins it
+    pod.spend("first", 7)
+    pod.put_back("state")
+    if is_rebuilt:
+        (pod.folder / RESTORED).touch()
+        assert "was restored" in pod.restart()
+        assert pod.spent() == 0
+        return
+
+    assert (pod.restart(), pod.restart(), pod.spent()) == (None, None, 7)
+
+    records = list(read_records(pod.paths.audit))
+    assert [each["facts"]["charged"] for each in records if each["event"] == "settled"] == [{"liver": 1}]
+    assert any("The gateway settled" in text for _, text in Summary(records).history)
+    pod.spend("within the budget", 1)
+    with pytest.raises(RefusedError, match="budget is 8"):
+        pod.spend("beyond it", 1)
+    pod.put_back("state")
+    assert "lacks 2 rounds" in pod.restart(), "a later loss waits for a person"
+
+
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_site_in_a_new_cluster_waits_for_its_export_and_continues_it(pod, is_lost):
     backups = {volume: pod.copy(volume, f"old {volume}") for volume in ("state", "audit")}

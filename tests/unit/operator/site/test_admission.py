@@ -264,10 +264,13 @@ def test_no_more_metrics_leave_than_the_built_in_task_needs(regions, changes, mo
         (site_job(plan_for(model=Model(script=Script(files={"train.py": "pass"})))), ["dns@1"], ["dns@2"], True),
         (site_job(image="example.org/own:1"), ["dns@1", "proxy@1"], ["dns@1"], False),
         (site_job(), [], ["dns@1"], False),
+        (site_job(image="example.org/own:1"), None, ["dns@1"], False),  # as 0.5 recorded it
     ],
 )
 def test_an_approval_of_own_code_does_not_cover_a_network_policy_that_is_accepted_later(job, before, now, is_outdated):
     annotations = {naming.APPROVED: approval_digest(job), naming.APPROVER: "ann"}
-    status = {"approval": {"user": "ann", "time": "2026-03-04T12:00:00Z"}, "acceptedNetworkPolicies": before}
+    status = {"approval": {"user": "ann", "time": "2026-03-04T12:00:00Z"}}
+    if before is not None:
+        status["acceptedNetworkPolicies"] = before
     view = view_site_job(resource("brain", job, annotations=annotations) | {"status": status})
     assert is_approval_outdated(view, job, now) == is_outdated
