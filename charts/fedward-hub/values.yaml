@@ -14,9 +14,13 @@ ingressProxy:
   # Port that hospitals connect to.
   port: 443
   replicas: 2
+  # Connections that one public address may hold to each replica; 0 for no limit. Needs externalTrafficPolicy Local.
+  connectionsPerAddress: 512
   service:
     # LoadBalancer, NodePort or ClusterIP.
     type: LoadBalancer
+    # Local shows the proxy the hospitals' addresses, and Cluster hides them. Default: Local for a new hub's LoadBalancer.
+    externalTrafficPolicy: ""
     # Default: fedward-ingress-proxy. A load balancer gets a new address if this changes.
     name: ""
     # Port of the Service, if a firewall forwards to another one. Default: ingressProxy.port.
@@ -46,6 +50,8 @@ operator:
 aggregator:
   # Size of the volume.
   storage: 20Gi
+  # Request less if the job's plan shows that its model needs less. Default: true for a new hub.
+  fitStorage: null
   # StorageClass of the volume. Default: the cluster's default.
   storageClass: ""
   # Of each container that the operator starts for a job. The one that creates the first model needs the most memory.
@@ -98,6 +104,8 @@ crds:
 networkPolicy:
   # Create the network policies of this chart. Those of the aggregators always exist.
   enabled: true
+  # Test that a job's pod is isolated before a researcher's code runs in it. Default: true for a new hub.
+  verify: null
   # Pods that may read metrics, as a list of NetworkPolicy peers.
   scrapers:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}

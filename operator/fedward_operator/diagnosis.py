@@ -101,6 +101,15 @@ def _missing_limits(operator: Object) -> Iterator[ObjectProblem]:
             "list the namespaces of jobs in the chart's researchNamespaces"
         )
         yield missing_limit(reasons.ALL_NAMESPACES, message)
+    if "--verify-isolation" not in _arguments(operator):
+        message = (
+            "nothing tests that network policies confine the researchers' code that creates a first model; "
+            "if this cluster enforces them, set the chart's networkPolicy.verify to true"
+        )
+        yield missing_limit(reasons.ISOLATION_NOT_VERIFIED, message)
+    if "--fit-storage" not in _arguments(operator):
+        message = "each job keeps a volume of the full size; set the chart's aggregator.fitStorage to true"
+        yield missing_limit(reasons.STORAGE_NOT_FITTED, message)
 
 
 def missing_limit(reason: str, message: str) -> ObjectProblem:
@@ -110,8 +119,11 @@ def missing_limit(reason: str, message: str) -> ObjectProblem:
 
 def option_of(deployment: Object, name: str) -> list[str]:
     """Return the values of an option of a Deployment's command, which the chart writes as --name=value."""
-    arguments = deployment["spec"]["template"]["spec"]["containers"][0].get("args") or ()
-    return [each.removeprefix(f"{name}=") for each in arguments if each.startswith(f"{name}=")]
+    return [each.removeprefix(f"{name}=") for each in _arguments(deployment) if each.startswith(f"{name}=")]
+
+
+def _arguments(deployment: Object) -> Sequence[str]:
+    return deployment["spec"]["template"]["spec"]["containers"][0].get("args") or ()
 
 
 def _check(found: Object) -> Iterator[ObjectProblem]:

@@ -151,6 +151,8 @@ def _parser() -> argparse.ArgumentParser:
     add("--aggregator-image", required=True)
     add("--storage-class", help="StorageClass of the aggregators' claims")
     add("--storage", default="20Gi", help="size of such a claim")
+    add("--fit-storage", action="store_true", help="request less for a model that is known to need less")
+    add("--verify-isolation", action="store_true", help="test a pod's isolation before it creates the first model")
     add("--site-certificate-life", type=_duration, default="720h", metavar="DURATION", help="for example 720h")
     add("--scrapers", type=json.loads, default=[], metavar="JSON", help="NetworkPolicy peers that scrape aggregators")
     add("--tracker-image", default="", help="logs jobs to MLflow; disabled if left out")

@@ -346,6 +346,15 @@ def restricted_container(
     }
 
 
+def isolation_check(image: str) -> dict[str, Any]:
+    """Return the init container that ends well only once network policies isolate its pod; `image` is a trainer's.
+
+    Some network plugins apply policies only after a pod has started. A researcher's code must not start before.
+    """
+    addresses = {"name": "FEDWARD_POD_IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}
+    return restricted_container("isolate", image, ["isolate"], mounts=[]) | {"env": [addresses]}
+
+
 def restricted_pod(
     base: Mapping[str, Any],
     labels: Mapping[str, str],

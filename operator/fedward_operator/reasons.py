@@ -123,6 +123,9 @@ POD_FAILURE_POLICY = "PodFailurePolicy"
 
 # The hub lacks a limit
 ALL_NAMESPACES = "AllNamespaces"
+ISOLATION_NOT_VERIFIED = "IsolationNotVerified"
+STORAGE_NOT_FITTED = "StorageNotFitted"
+CONNECTIONS_NOT_LIMITED = "ConnectionsNotLimited"
 
 # A job is not logged to MLflow
 HUB_DOES_NOT_TRACK = "HubDoesNotTrack"

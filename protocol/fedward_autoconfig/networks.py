@@ -86,6 +86,20 @@ def dynunet(draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequenc
     return Topology(strides, kernels, filters, overhead=1.4 if args.get("res_block") else 1.0)
 
 
+def stated_dynunet(args: Mapping[str, Any], dimensions: int) -> Topology:
+    """Return the stages of a DynUNet whose `args` state all of them, as those of an automatic plan do.
+
+    Raises:
+        ConfigurationError: they do not.
+    """
+    strides, kernels = (_sizes(args, name, dimensions) for name in ("strides", "kernel_size"))
+    filters = _numbers(args, "filters")
+    has_other_layers = "in_channels" in args or _sizes(args, "upsample_kernel_size", dimensions) != strides[1:]
+    if has_other_layers or not len(strides) == len(kernels) == len(filters):
+        raise ConfigurationError("model.network.args: strides, kernel_size and filters do not describe the network")
+    return Topology(strides, kernels, filters)
+
+
 def required_patch(draft: Draft, dimensions: int) -> Size | None:
     """Return the patch size that the job's `model.network.args.img_size` prescribes; None without that argument."""
     size = draft.get("model.network.args.img_size")

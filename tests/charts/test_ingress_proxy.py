@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import select
 import shutil
 import socket
 import ssl
@@ -15,6 +17,7 @@ from hack.federation.helm import of_kind, render
 from hack.kube.control_plane import free_ports, listens
 from hack.kube.waiting import wait_until
 
+LIMIT = 3
 MODULES = Path("/etc/nginx/modules-enabled/50-mod-stream.conf")
 
 pytestmark = pytest.mark.charts
@@ -52,12 +55,14 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, DnsSe
     if not (shutil.which("nginx") and MODULES.exists()):
         pytest.skip("no nginx with its stream module")
     folder, dns, (port, health) = tmp_path_factory.mktemp("proxy"), DnsServer(), free_ports(2)
-    manifests = render("hub")
+    limited = {"connectionsPerAddress": LIMIT, "service": {"externalTrafficPolicy": "Local"}}
+    manifests = render("hub", values={"ingressProxy": limited})
     text: str = of_kind(manifests, "ConfigMap")["fedward-ingress-proxy"]["data"]["nginx.conf"]
     for original, local in (
         (" valid=10s", f":{dns.port} ipv6=off valid=10s"),
         ("listen 8443 ", f"listen {port} "),
         ("listen 8081;", f"listen {health};"),
+        ("127.0.0.0/8 1;", "127.0.0.0/31 1;"),  # so that the other local addresses stand for public ones
         ("pid /tmp/", f"pid {folder}/"),
         ("/dev/stdout", f"{folder}/access.log"),
     ):
@@ -83,6 +88,39 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, DnsSe
 def test_a_given_resolver_replaces_that_of_the_pod() -> None:
     manifests = render("hub", values={"ingressProxy": {"resolver": "192.0.2.53"}})
     assert "resolver 192.0.2.53 " in of_kind(manifests, "ConfigMap")["fedward-ingress-proxy"]["data"]["nginx.conf"]
+
+
+def test_one_public_address_cannot_keep_others_out(proxy: tuple[int, DnsServer]) -> None:
+    with contextlib.ExitStack() as stack:
+
+        def connect(source: str, count: int) -> list[socket.socket]:
+            target = ("127.0.0.1", proxy[0])
+            return [
+                stack.enter_context(socket.create_connection(target, source_address=(source, 0))) for _ in range(count)
+            ]
+
+        def closed(connections: list[socket.socket]) -> int:
+            return len(select.select(connections, [], [], 0)[0])
+
+        others = [*connect("127.0.0.1", 3 * LIMIT), *connect("127.0.0.3", LIMIT)]
+        greedy = connect("127.0.0.2", LIMIT + 2)
+
+        wait_until("two are refused", lambda: closed(greedy), is_it=lambda count: count >= 2)
+        assert (closed(greedy), closed(others)) == (2, 0)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {},
+        {"service": {"externalTrafficPolicy": "Cluster"}},
+        {"service": {"type": "ClusterIP", "externalTrafficPolicy": "Local"}},
+        {"service": {"externalTrafficPolicy": "Local"}, "connectionsPerAddress": 0},
+    ],
+)
+def test_there_is_no_limit_where_the_service_hides_addresses_or_none_is_wanted(values: dict[str, object]) -> None:
+    config = of_kind(render("hub", values={"ingressProxy": values}), "ConfigMap")["fedward-ingress-proxy"]
+    assert "limit_conn" not in config["data"]["nginx.conf"]
 
 
 def test_the_proxy_listens_on_ipv4_and_where_it_exists_on_ipv6(proxy: tuple[int, DnsServer]) -> None:

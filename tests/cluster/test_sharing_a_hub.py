@@ -1,5 +1,6 @@
 """The commands of the page on sharing a hub. The operator runs with the arguments and the account of Helm's release."""
 
+import itertools
 import json
 import re
 
@@ -9,12 +10,14 @@ from hack.federation.commands import environment, kubectl_of, run_kubectl
 from hack.federation.operators import jobs, make
 from hack.kube.waiting import wait_until
 from tests import releases, tutorials
+from tests.cluster.invitations import Invitation
 
 from fedward_cli.cluster.doctor import examine
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
 
 PAGE = "how-to/share-a-hub.md"
+MISSING_LIMITS = {"AllNamespaces", "IsolationNotVerified", "StorageNotFitted", "ConnectionsNotLimited"}
 CHART = helm.CHARTS["hub"]
 
 
@@ -37,18 +40,19 @@ class Release:
     def upgrade(self, *more):
         self.helm("upgrade", CHART, "--reset-then-reuse-values", *more)
 
-    def type(self, *words):
+    def type(self, *words, may_fail=False):
         """Run the page's commands that contain these words, in the page's order."""
         lines = [each for each in tutorials.commands(PAGE) if any(word in each for word in words)]
         assert lines
+        lines = [f"{each} || true" for each in lines] if may_fail else lines
         lines = [
             re.sub(r"-n fedward\b", f"-n {self.namespace}", each).replace("cardiology", self.team) for each in lines
         ]
         variables = {"KUBECONFIG": str(self.plane.admin_kubeconfig), "PATH": environment(self.plane)["PATH"]}
         return tutorials.run(lines, self.federation.folder, **variables)
 
-    def read(self, kind, name):
-        return json.loads(kubectl_of(self.plane)(["get", kind, name, "-n", self.namespace, "-o", "json"]))
+    def read(self, kind, name, namespace=None):
+        return json.loads(kubectl_of(self.plane)(["get", kind, name, "-n", namespace or self.namespace, "-o", "json"]))
 
     def start_operator(self):
         pod = self.read("deployment", "fedward-hub-operator")["spec"]["template"]
@@ -81,17 +85,23 @@ def test_a_new_hub_runs_jobs_only_in_its_research_namespaces(federation, release
     federation.wait_for("first", "Admitted", "True")
     make(federation.hub, "/api/v1/namespaces", {"metadata": {"name": release.team}})
     federation.namespace = release.team
-    federation.submit("heart", [north])
+    federation.submit("heart", [north], model={"network": {"name": "MobileNetUNet"}})
 
     assert "in research" in federation.wait_for("heart", "Admitted", "False", "NamespaceNotServed")["message"]
     for right in (("list", "secrets"), ("patch", "secrets"), ("create", "jobs"), ("patch", "configmaps")):
         assert not any(release.may(*right, namespace) for namespace in ("kube-system", release.namespace)), right
     assert release.missing_limits() == set()
 
-    release.type("researchNamespaces")
+    release.type("researchNamespaces", "create quota", "patch fjob")
+    assert release.missing_limits() == set(), "an upgrade keeps the limits"
     operator.stop()
     operator = release.start_operator()
     wait_until("its aggregator", lambda: federation.heartbeat(north) or jobs(federation.hub, release.team))
+    pod = release.read("job", "heart-aggregator-1", release.team)["spec"]["template"]["spec"]
+    assert [each["name"] for each in pod["initContainers"]] == ["isolate", "initialise"]
+    claims = f"/api/v1/namespaces/{release.team}/persistentvolumeclaims"
+    (claim,) = wait_until("its claim", lambda: federation.hub.request("GET", claims)["items"])
+    assert claim["spec"]["resources"]["requests"] == {"storage": "2Gi"}
     with pytest.raises(helm.HelmError, match=f"{release.team} has a job that has not ended"):
         release.upgrade("--set", "researchNamespaces={research}")
 
@@ -118,9 +128,33 @@ def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_d
     for _ in range(2):
         release.upgrade()
         wait_until("it may run jobs anywhere", lambda: release.may("create", "jobs", federation.namespace))
-        assert release.missing_limits() == {"AllNamespaces"}
+        assert release.missing_limits() == MISSING_LIMITS
+    assert release.read("service", "fedward-ingress-proxy")["spec"]["externalTrafficPolicy"] == "Cluster"
+    printed = release.type("fedward doctor", may_fail=True)  # simulated nodes may not have started the pods yet
+    assert all(reason in printed for reason in MISSING_LIMITS)
 
     release.type("helm upgrade")
     assert release.missing_limits() == set()
     wait_until("it is limited", lambda: not release.may("create", "jobs", federation.namespace))
     assert release.may("create", "jobs", release.team)
+
+
+def test_a_site_creates_only_its_own_objects_at_the_hub(federation, release):
+    invitation = Invitation(federation, "north")
+    home = invitation.site_namespace
+    make(federation.hub, f"/api/v1/namespaces/{home}/serviceaccounts", {"metadata": {"name": "fedward-site"}})
+    token = kubectl_of(federation.hub)(["create", "token", "fedward-site", "-n", home]).strip()
+    numbers = itertools.count()
+
+    def create_lease(name, options=""):
+        path = f"/apis/coordination.k8s.io/v1/namespaces/{home}/leases{options}"
+        return invitation.call("POST", path, {"metadata": {"name": name}}, token)[1].get("message", "")
+
+    release.install()
+    refusal = "only under the name fedward-site"
+    wait_until("the policy applies", lambda: refusal in create_lease("other", "?dryRun=All"))
+    wait_until("its own Lease is accepted", lambda: create_lease("fedward-site") == "")
+    assert [invitation.request_certificate(name=name) for name in ("other", home)] == [403, 201]
+
+    release.helm("uninstall")
+    wait_until("the quota holds by itself", lambda: "exceeded quota" in create_lease(f"other-{next(numbers)}"))

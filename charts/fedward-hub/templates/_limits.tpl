@@ -51,3 +51,36 @@ Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlie
   {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Returns true or false for a limit that is on in a new hub; takes root, key and the value, which may be null. */}}
+{{- define "fedward.switch" -}}
+{{- if kindIs "bool" .value }}{{ .value }}
+{{- else }}{{ include "fedward.recorded" (dict "root" .root "key" .key "new" "true" "earlier" "false") }}
+{{- end }}
+{{- end }}
+
+{{- define "fedward.verifiesIsolation" -}}
+{{- include "fedward.switch" (dict "root" . "key" "verifyIsolation" "value" .Values.networkPolicy.verify) }}
+{{- end }}
+
+{{- define "fedward.fitsStorage" -}}
+{{- include "fedward.switch" (dict "root" . "key" "fitStorage" "value" .Values.aggregator.fitStorage) }}
+{{- end }}
+
+{{/*
+The externalTrafficPolicy of the proxy's Service; nothing leaves it to Kubernetes. A NodePort is Local only on request,
+because it then answers only on the nodes that run a proxy.
+*/}}
+{{- define "fedward.trafficPolicy" -}}
+{{- $service := .Values.ingressProxy.service }}
+{{- if eq $service.type "LoadBalancer" }}
+  {{- $service.externalTrafficPolicy | default (include "fedward.recorded" (dict "root" . "key" "externalTrafficPolicy" "new" "Local" "earlier" "")) }}
+{{- else if eq $service.type "NodePort" }}
+  {{- $service.externalTrafficPolicy | default "" }}
+{{- end }}
+{{- end }}
+
+{{/* The most connections from one address; nothing if the proxy sees the nodes' addresses instead of the hospitals'. */}}
+{{- define "fedward.connectionLimit" -}}
+{{- if eq (include "fedward.trafficPolicy" .) "Local" }}{{ dig "connectionsPerAddress" 512 .Values.ingressProxy | int | default "" }}{{ end }}
+{{- end }}

@@ -65,6 +65,9 @@ kind: Service
 metadata: {{- include "fedward.metadata" (merge (dict "name" (include "fedward.serviceName" .) "annotations" .Values.ingressProxy.service.annotations) $proxy) | nindent 2 }}
 spec:
   type: {{ .Values.ingressProxy.service.type }}
+  {{- with include "fedward.trafficPolicy" . }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
   {{- with .Values.ingressProxy.service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
   {{- end }}

@@ -40,6 +40,12 @@ spec:
             - --storage-class={{ . }}
             {{- end }}
             - --storage={{ .Values.aggregator.storage }}
+            {{- if eq (include "fedward.fitsStorage" .) "true" }}
+            - --fit-storage
+            {{- end }}
+            {{- if eq (include "fedward.verifiesIsolation" .) "true" }}
+            - --verify-isolation
+            {{- end }}
             - --site-certificate-life={{ .Values.sites.certificateLife }}
             - {{ printf "--scrapers=%s" (toJson .Values.networkPolicy.scrapers) | quote }}
             {{- if .Values.tracking.enabled }}
@@ -77,3 +83,6 @@ data:
   address: {{ include "fedward.address" . | quote }}
   authority: {{ include "fedward.authoritySecret" . }}
   researchNamespaces: {{ include "fedward.researchNamespaces" . | quote }}
+  verifyIsolation: {{ include "fedward.verifiesIsolation" . | quote }}
+  fitStorage: {{ include "fedward.fitsStorage" . | quote }}
+  externalTrafficPolicy: {{ include "fedward.trafficPolicy" . | quote }}

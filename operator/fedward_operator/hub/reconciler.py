@@ -35,6 +35,7 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem, explain_refusal
+from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
 
 _log = logging.getLogger(__name__)
@@ -268,10 +269,13 @@ class HubReconciler:
         for old in caches.aggregators.of(owner.key):
             if old.attempt < attempt and not old.deleting:
                 await self._client.delete(kinds.JOB, old.namespace, old.name, old.uid)
+        needs_claim, sized_for = own(caches.claims, owner, name) is None, None
+        if needs_claim and self._settings.fit_storage:
+            sized_for = Plan.parse((await self._planner.text(owner, plan)).encode())
         outdated = dict.fromkeys(self._outdated_sites(owner, plan, attempt), attempt)
         writes = await self._site_job_writes(owner, spec, plan, outdated, turns, suspend=False)
-        if own(caches.claims, owner, name) is None:
-            writes.append(apply(kinds.CLAIM, resources.claim(owner, self._settings), force=False))
+        if needs_claim:
+            writes.append(apply(kinds.CLAIM, resources.claim(owner, self._settings, sized_for), force=False))
         service = resources.service(owner)
         found = own(caches.services, owner, name)
         if found is None or found.content != service_content(service["spec"]):

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import math
+
 from fedward_autoconfig.capabilities import Capabilities, Capability
+from fedward_autoconfig.model_size import most_weights
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
@@ -19,8 +22,10 @@ from fedward_operator.hub.children import (
 )
 from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
-from fedward_operator.pods import TMP, failure_policy, mount, restricted_container, restricted_pod
+from fedward_operator.pods import TMP, failure_policy, isolation_check, mount, restricted_container, restricted_pod
 from fedward_protocol.pki import aggregator_name
+from fedward_protocol.plan import Plan
+from fedward_protocol.quantities import parse_quantity
 
 METRICS_PORT = 9090
 SCRAPE_ANNOTATIONS = {"prometheus.io/scrape": "true", "prometheus.io/port": str(METRICS_PORT)}
@@ -33,9 +38,29 @@ JOB_FAILED, MODEL_FAILED = 3, 4
 
 _PLAN = mount("plan", read=True)
 
+_GIB = 2**30
+_SHARED_COPIES = 13
+"""The copies of the model beside the sites' updates, with the optimiser and the evaluation that need the most."""
+_JOURNAL_NBYTES = 256 << 10
+"""The room for one site's scores and events in one round."""
 
-def claim(owner: Owner, settings: HubSettings) -> Manifest:
-    spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": settings.storage}}}
+
+def storage_for(plan: Plan, most: str) -> str:
+    """Return the size of a job's claim: ample for its model if the plan tells its size, and no more than `most`."""
+    weights = most_weights(plan)
+    if weights is None:
+        return most
+    sites = len(plan.sites)
+    # Two for each site, because an update can be sent again.
+    models_nbytes = 4 * weights * (2 * sites + _SHARED_COPIES)
+    gibibytes = 1 + math.ceil((models_nbytes + _JOURNAL_NBYTES * sites * plan.rounds.count) / _GIB)
+    return f"{gibibytes}Gi" if gibibytes * _GIB < parse_quantity(most) else most
+
+
+def claim(owner: Owner, settings: HubSettings, plan: Plan | None = None) -> Manifest:
+    """Return the aggregator's claim; with a `plan`, it is sized for that."""
+    storage = settings.storage if plan is None else storage_for(plan, settings.storage)
+    spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage}}}
     if settings.storage_class is not None:
         spec["storageClassName"] = settings.storage_class
     return child_manifest(kinds.CLAIM, owner, naming.aggregator(owner.name), spec=spec)
@@ -81,6 +106,8 @@ def aggregator_job(
     labels = pod_labels(owner, AGGREGATOR, attempt)
     manifest["metadata"]["labels"] |= labels
     first, first_volumes = ([], []) if has_model else _first_model(spec, settings)
+    if first and settings.verify_isolation:
+        first.insert(0, isolation_check(settings.trainer_image))
     aggregator = restricted_container(
         "aggregator",
         settings.aggregator_image,

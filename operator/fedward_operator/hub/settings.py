@@ -24,3 +24,5 @@ class HubSettings:
     tracker_image: str = ""
     tracking_egress: Sequence[Mapping[str, Any]] = ()
     pod_template: Mapping[str, Any] = field(default_factory=dict)
+    fit_storage: bool = False
+    verify_isolation: bool = False

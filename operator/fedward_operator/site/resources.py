@@ -20,7 +20,7 @@ from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import Dataset, GpuAllocation, SitePolicySpec, StateVolume, Volume
 from fedward_operator.conditions import show_time
 from fedward_operator.kube import kinds
-from fedward_operator.pods import TMP, failure_policy, mount, restricted_container, restricted_pod
+from fedward_operator.pods import TMP, failure_policy, isolation_check, mount, restricted_container, restricted_pod
 from fedward_operator.site.admission import Admitted, find_approval, gpu_resource
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.decide import FRESH_POD, restarts_of
@@ -278,13 +278,10 @@ def _trainer_pod(
     trainer["env"] = list(_environment(admitted, policy, claim))
     # Never the end of the log, which may contain patients' names: the SiteJob's status is sent to the hub.
     trainer["terminationMessagePolicy"] = "File"
-    # Some network plugins apply policies only after a pod has started. The researcher's code must not start before.
-    isolate = restricted_container("isolate", settings.trainer_image, ["isolate"], mounts=[])
-    isolate["env"] = [{"name": "FEDWARD_POD_IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}]
     pod = restricted_pod(
         settings.pod_template,
         labels,
-        init_containers=[isolate],
+        init_containers=[isolation_check(settings.trainer_image)],
         containers=[trainer],
         volumes=[
             {"name": "job", "secret": {"secretName": naming.job_token(owner.name), "defaultMode": 0o440}},

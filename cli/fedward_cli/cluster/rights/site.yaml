@@ -5,6 +5,13 @@ metadata:
   name: fedward-site-SITE
   labels: {pod-security.kubernetes.io/enforce: restricted, app.kubernetes.io/part-of: fedward}
 ---
+# Leases are the only kind that a site can create there. It needs one; a quota counts a deleted one for a moment longer.
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: fedward-site, namespace: fedward-site-SITE}
+spec:
+  hard: {count/leases.coordination.k8s.io: "3"}
+---
 # The invitation can request a certificate and, once that is approved, a token for the site's own account.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

@@ -3,7 +3,11 @@
 import weakref
 
 import pytest
+from tests.unit.protocol.configuration import test_classification as classification
 from tests.unit.protocol.configuration.factories import plan_for, site
+
+from fedward_autoconfig.model_size import most_weights
+from fedward_protocol import classifier
 
 pytestmark = pytest.mark.torch
 
@@ -81,6 +85,41 @@ def test_a_step_leaves_room_for_the_driver(data, network, memory_gib):
     plan = plan_for(data, memory_gib=memory_gib, model={"network": {"name": network}})
     share = traced_peak(plan) / (memory_gib * GIB)
     assert 0.25 < share <= 0.85
+
+
+@pytest.mark.parametrize(
+    ("data", "network"),
+    [
+        (organs(117), {"name": "DynUNet"}),
+        (organs(2), {"name": "DynUNet", "args": {"res_block": True}}),
+        (organs(13, (2000, 1500), (1, 1)), {"name": "DynUNet"}),
+        (organs(117), {"name": "ResNetUNet"}),
+        (organs(117), {"name": "MobileNetUNet"}),
+    ],
+)
+def test_a_model_is_no_larger_than_the_hub_assumes_for_its_volume(data, network):
+    import torch
+
+    from fedward_imaging.segmentation.networks import build_network
+
+    plan = plan_for(data, model={"network": network})
+    with torch.device("meta"):
+        weights = sum(each.numel() for each in build_network(plan).state_dict().values())
+    assert weights <= most_weights(plan) < 4 * weights
+
+
+def test_a_classifier_is_no_larger_than_the_hub_assumes_for_its_volume():
+    import torch
+
+    from fedward_imaging.classification.exact_fit import first_tensors
+    from fedward_imaging.classification.layers import Layers
+
+    plan = classification.plan_for(classification.hospital(*"abcdefghijklmnop", shape=(200, 200, 100)))
+    features, logits = classifier.case_features(plan.data, plan.training), sum(classifier.logit_counts(plan.data))
+    with torch.device("meta"):
+        network = Layers(plan.training.patch, classifier.DEPTH, features, logits)
+    head = sum(each.size for each in first_tensors(features, logits).values())
+    assert head + sum(each.numel() for each in network.state_dict().values()) <= most_weights(plan)
 
 
 ASSERTION = 'NVML_SUCCESS == r INTERNAL ASSERT FAILED at "/pytorch/c10/cuda/{}.cpp":1407, please report a bug'

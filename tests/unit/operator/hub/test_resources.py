@@ -1,13 +1,17 @@
 """The manifests of a FederatedJob's objects."""
 
+from dataclasses import replace
+
 import pytest
 from tests.unit.operator.hub.factories import UID, spec
 
+from fedward_node.trainer.main import EXIT_REFUSED
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.hub import resources
 from fedward_operator.hub.cache import HubSettings, Owner
 from fedward_operator.hub.resources import JOB_FAILED, MODEL_FAILED
+from fedward_protocol.plan import Data, JobIdentity, Model, Network, Plan, Rounds
 
 SETTINGS = HubSettings("north.example", "hub.example:443", "fedward/aggregator:1", "fedward/trainer:1")
 OWNER = Owner("research", "glioma", UID)
@@ -32,6 +36,41 @@ def test_only_configured_peers_can_scrape_metrics(scrapers):
 
     assert [rule["from"] for rule in rules if rule["ports"][0]["port"] == 9090] == ([scrapers] if scrapers else [])
     assert all(rule["from"] for rule in rules), "a rule without peers allows all traffic"
+
+
+def test_the_hubs_own_image_tests_isolation_before_a_researchers_image_runs():
+    settings = replace(SETTINGS, verify_isolation=True)
+    job = resources.aggregator_job(OWNER, spec(image="example.org/own:1"), 1, settings)["spec"]
+    isolate, initialise = job["template"]["spec"]["initContainers"]
+
+    assert (isolate["image"], isolate["args"], isolate["volumeMounts"]) == (SETTINGS.trainer_image, ["isolate"], [])
+    assert initialise["image"] == "example.org/own:1"
+    final = {"containerName": "isolate", "operator": "In", "values": [EXIT_REFUSED]}
+    assert final in [rule.get("onExitCodes") for rule in job["podFailurePolicy"]["rules"]]
+
+
+@pytest.mark.parametrize(
+    ("network", "sites", "most", "storage"),
+    [
+        ("MobileNetUNet", 3, "20Gi", "2Gi"),
+        ("DINOv2Probe", 3, "20Gi", "3Gi"),
+        ("DINOv2Probe", 100, "20Gi", "20Gi"),
+        ("MobileNetUNet", 3, "200Mi", "200Mi"),
+        ("SegResNet", 3, "20Gi", "20Gi"),
+        ("DynUNet", 3, "20Gi", "20Gi"),  # without its stages
+    ],
+)
+def test_a_claim_is_smaller_only_if_the_plan_tells_the_models_size(network, sites, most, storage):
+    plan = Plan(
+        federation="north.example",
+        job=JobIdentity(name="glioma", namespace="research", uid=UID),
+        sites=tuple(f"site-{number:03}" for number in range(sites)),
+        model=Model(network=Network(name=network)),
+        data=Data(dataset="brats"),
+        rounds=Rounds(count=10, quorum=1, deadline_s=1, grace_s=0),
+    )
+    claim = resources.claim(OWNER, replace(SETTINGS, storage=most), plan)
+    assert claim["spec"]["resources"]["requests"] == {"storage": storage}
 
 
 def test_an_aggregators_pod_has_the_attempt_the_plan_and_the_volume():

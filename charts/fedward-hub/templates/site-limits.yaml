@@ -1,0 +1,31 @@
+{{- $limits := dict "root" . "component" "hub-operator" "name" "fedward-site-objects" "cluster" true }}
+# A site creates only its own Lease and its own certificate request, so that it cannot fill the cluster's database.
+# RBAC cannot limit `create` to a name, and a quota does not cover objects without a namespace.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {{- include "fedward.metadata" $limits | nindent 2 }}
+spec:
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [coordination.k8s.io], apiVersions: ["*"], operations: [CREATE], resources: [leases]}
+      - {apiGroups: [certificates.k8s.io], apiVersions: ["*"], operations: [CREATE], resources: [certificatesigningrequests]}
+  matchConditions:
+    - name: by-a-site
+      expression: 'request.userInfo.username.matches("^system:serviceaccount:fedward-site-[^:]+:fedward-(site|invitation)$")'
+    # A site's operator in this cluster may have an account of the same name, which it elects its leader with.
+    - name: not-an-election
+      expression: '!(request.resource.resource == "leases" && object.metadata.name == "fedward-site-operator")'
+  variables:
+    - name: allowed
+      expression: 'request.resource.resource == "leases" ? "fedward-site" : request.userInfo.username.split(":")[2]'
+  validations:
+    - expression: object.metadata.name == variables.allowed
+      messageExpression: '"a site may create this kind only under the name " + variables.allowed'
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {{- include "fedward.metadata" $limits | nindent 2 }}
+spec:
+  policyName: fedward-site-objects
+  validationActions: [Deny]

@@ -1,0 +1,32 @@
+"""An upper bound of a model's size from its plan alone, for the operator, which cannot build a network."""
+
+from __future__ import annotations
+
+from fedward_autoconfig.draft import ConfigurationError
+from fedward_autoconfig.networks import stated_dynunet
+from fedward_protocol import classifier
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.model import DINOV2, DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET
+
+_BACKBONE = 25_000_000
+_FIXED = {MOBILENET_UNET: 2_000_000, RESNET_UNET: 5_000_000, DINOV2_PROBE: _BACKBONE}
+"""These networks vary only in their first and last layers."""
+
+
+def most_weights(plan: Plan) -> int | None:
+    """Return a number that the values in the plan's model do not exceed; None if the plan does not tell."""
+    network = plan.model.network
+    if network is None or not plan.model.is_built_in:
+        return None
+    if network.name == DINOV2:
+        # For each feature, a linear head's solver keeps about 70 values per logit, and slice attention a few hundred.
+        logits = sum(classifier.logit_counts(plan.data))
+        return _BACKBONE + classifier.case_features(plan.data, plan.training) * (100 * logits + 1000)
+    if network.name != "DynUNet":
+        return _FIXED.get(network.name)
+    try:
+        topology = stated_dynunet(network.args, len(plan.training.patch))
+    except ConfigurationError:
+        return None
+    # MONAI lists each layer under two names. The rest is for normalisation, residual connections and output layers.
+    return 5 * topology.parameters(len(plan.data.modalities)) // 2 + 1_000_000
