@@ -71,6 +71,7 @@ class Release:
 
 @pytest.fixture
 def release(federation):
+    federation.stop()  # the chart looks at the jobs of the whole cluster, also at those that other tests have left
     made = Release(federation)
     yield made
     made.helm("uninstall", "--ignore-not-found")

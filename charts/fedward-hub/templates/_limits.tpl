@@ -15,16 +15,20 @@ Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlie
 {{- end }}
 {{- end }}
 
-{{/* The namespaces of the cluster's jobs, with commas; takes root and onlyUnfinished, which means planned and not ended. */}}
+{{/* The namespaces in which a hub has planned a job, with commas, unless they are being deleted; takes root and onlyUnfinished. */}}
 {{- define "fedward.namespacesWithJobs" -}}
 {{- $found := list }}
 {{- if .root.Capabilities.APIVersions.Has "fedward.io/v1alpha1/FederatedJob" }}
   {{- range (lookup "fedward.io/v1alpha1" "FederatedJob" "" "").items }}
-    {{- $isUnfinished := and (.status).planDigest (not (.status).completionTime) }}
-    {{- if or $isUnfinished (not $.onlyUnfinished) }}{{ $found = append $found .metadata.namespace }}{{ end }}
+    {{- $isLeftOut := and $.onlyUnfinished (.status).completionTime }}
+    {{- if and (.status).planDigest (not $isLeftOut) }}{{ $found = append $found .metadata.namespace }}{{ end }}
   {{- end }}
 {{- end }}
-{{- $found | uniq | join "," }}
+{{- $active := list }}
+{{- range uniq $found }}
+  {{- if eq (lookup "v1" "Namespace" "" . | dig "status" "phase" "") "Active" }}{{ $active = append $active . }}{{ end }}
+{{- end }}
+{{- join "," $active }}
 {{- end }}
 
 {{/* The namespaces in which the operator runs jobs, with commas, or * for all. */}}
