@@ -100,20 +100,31 @@ def _missing_limits(operator: Object) -> Iterator[ObjectProblem]:
             "the operator may read every Secret of this cluster, and start pods in every namespace; "
             "list the namespaces of jobs in the chart's researchNamespaces"
         )
-        yield missing_limit(reasons.ALL_NAMESPACES, message)
+        yield _warning_of_hub(reasons.ALL_NAMESPACES, message)
     if "--verify-isolation" not in _arguments(operator):
         message = (
             "nothing tests that network policies confine the researchers' code that creates a first model; "
             "if this cluster enforces them, set the chart's networkPolicy.verify to true"
         )
-        yield missing_limit(reasons.ISOLATION_NOT_VERIFIED, message)
+        yield _warning_of_hub(reasons.ISOLATION_NOT_VERIFIED, message)
     if "--fit-storage" not in _arguments(operator):
         message = "each job keeps a volume of the full size; set the chart's aggregator.fitStorage to true"
-        yield missing_limit(reasons.STORAGE_NOT_FITTED, message)
+        yield _warning_of_hub(reasons.STORAGE_NOT_FITTED, message)
 
 
-def missing_limit(reason: str, message: str) -> ObjectProblem:
-    """Return a warning that this hub lacks a security restriction which a newly installed hub has."""
+def check_proxy(services: Sequence[Object], config: Object) -> Iterator[ObjectProblem]:
+    """Yield a warning if a load balancer leads to an ingress proxy that does not limit an address's connections."""
+    is_balanced = any(service["spec"]["type"] == "LoadBalancer" for service in services)
+    if is_balanced and "limit_conn " not in config["data"]["nginx.conf"]:
+        message = (
+            "one address can hold all connections of the ingress proxy; set the chart's "
+            "ingressProxy.service.externalTrafficPolicy to Local, and ingressProxy.connectionsPerAddress above 0"
+        )
+        yield _warning_of_hub(reasons.CONNECTIONS_NOT_LIMITED, message)
+
+
+def _warning_of_hub(reason: str, message: str) -> ObjectProblem:
+    """Return a warning that this hub lacks a restriction which a newly installed hub has."""
     return ObjectProblem(Level.WARNING, "hub", reason, message, "read docs/how-to/share-a-hub.md")
 
 

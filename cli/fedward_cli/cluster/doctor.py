@@ -17,8 +17,7 @@ from fedward_cli.cluster.kubectl import (
     listed,
 )
 from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
-from fedward_operator import reasons
-from fedward_operator.diagnosis import CHECKED, HUB_OPERATOR, Level, ObjectProblem, diagnose, missing_limit
+from fedward_operator.diagnosis import CHECKED, HUB_OPERATOR, Level, ObjectProblem, check_proxy, diagnose
 from fedward_operator.naming import LABEL_COMPONENT
 
 
@@ -72,7 +71,7 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
         except ReleaseUnreadableError as error:
             unreadable.append(f"{unknown}; {error}")
     try:
-        findings += _check_proxy(objects, run)
+        findings += _examine_proxies(objects, run)
     except ForbiddenError as error:
         unreadable.append(f"whether the hub's proxy limits connections; that takes the right to {error.right}")
     openings, unchecked = _examine_isolation(objects, run)
@@ -80,22 +79,14 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
     return Diagnosis(findings, [*unreadable, *unchecked], len(objects))
 
 
-def _check_proxy(objects: list[Object], run: Kubectl) -> Iterator[ObjectProblem]:
-    """Yield a warning if a hub's load balancer leads to a proxy that does not limit the connections of an address."""
+def _examine_proxies(objects: list[Object], run: Kubectl) -> Iterator[ObjectProblem]:
     for each in objects:
         if (each["kind"], each["metadata"]["name"]) != ("Deployment", HUB_OPERATOR):
             continue
         namespace = each["metadata"]["namespace"]
         services = listed(run, "services", "--namespace", namespace, "-l", f"{LABEL_COMPONENT}=ingress-proxy")
-        if not any(service["spec"]["type"] == "LoadBalancer" for service in services):
-            continue
-        config = find(run, "configmap", "fedward-ingress-proxy", namespace)
-        if config is not None and "limit_conn " not in config["data"]["nginx.conf"]:
-            message = (
-                "one address can hold all connections of the ingress proxy; set the chart's "
-                "ingressProxy.service.externalTrafficPolicy to Local, and ingressProxy.connectionsPerAddress above 0"
-            )
-            yield missing_limit(reasons.CONNECTIONS_NOT_LIMITED, message)
+        if services and (config := find(run, "configmap", "fedward-ingress-proxy", namespace)):
+            yield from check_proxy(services, config)
 
 
 def _examine_isolation(objects: list[Object], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:

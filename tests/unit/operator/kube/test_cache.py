@@ -123,3 +123,11 @@ def test_after_any_events_and_a_list_the_cache_equals_the_list(events):
     for family in "xy":
         assert recorder.cache.of(family) == [view for _, view in sorted(expected.items()) if view[1] == family]
     assert {key: view for key, view in recorder.seen.items() if view is not None} == expected
+
+
+def test_the_listing_of_one_namespace_removes_no_object_of_another():
+    cache = Cache(lambda _: True, lambda *_: None)
+    for namespace in ("liver", "heart"):
+        cache.put({"metadata": {"namespace": namespace, "name": "plan", "resourceVersion": "1"}})
+    cache.keep_only([], 2, namespace="liver")
+    assert list(cache) == [("heart", "plan")]
