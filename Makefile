@@ -21,7 +21,7 @@ marked = $$(grep -rl --include='test_*.py' 'mark\.$(1)' tests | LC_ALL=C sort)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports unit process unit-and-process cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process unit-and-process cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -110,9 +110,10 @@ e2e: setup      ## two real clusters of containers, three hospitals, the charts,
 e2e-all: setup  ## the same, everything that can go wrong in it, and the long tests that `make cluster` leaves out
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and thorough' tests/cluster
 	@$(PYTEST) -rfEs -m e2e tests/e2e
+	@$(MAKE) --no-print-directory tutorial
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
-tutorial: setup ## run the commands of docs/tutorials/tutorial-cluster.md on such a cluster
+tutorial: setup ## run the commands of the cluster tutorial and of docs/how-to/images.md, with a registry and such a cluster
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e tests/e2e/tutorial.py
 
 cluster-demo: setup ## bring up what `make e2e` tests, train on it, and leave it there to look at
@@ -151,6 +152,12 @@ monitor-demo: setup
 
 images:         ## build the container images
 	@scripts/images.sh
+push:           ## build the images and push them to REGISTRY
+	@scripts/images.sh --push '$(REGISTRY)'
+deploy: $(DEMO_READY) ## install a hub and two hospitals with synthetic scans from REGISTRY into kubectl's cluster; asks first
+	@$(BIN)/python -m hack.federation.trial deploy --registry='$(REGISTRY)' --confirm='$(CONFIRM)' --pull-secret='$(PULL_SECRET)'
+undeploy: $(DEMO_READY) ## remove what `make deploy` installed; asks first
+	@$(BIN)/python -m hack.federation.trial undeploy --confirm='$(CONFIRM)'
 bundle:         ## pack images and charts for a site without internet
 	@scripts/images.sh --bundle dist/fedward-bundle.tar
 release:        ## build wheel, charts, images, bills of materials and checksums into dist/

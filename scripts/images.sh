@@ -2,6 +2,8 @@
 # Build the container images and save them as OCI archives in ~/.cache/fedward/images.
 #
 #   scripts/images.sh [NAME...]       build the named images, or all
+#   scripts/images.sh --push REGISTRY build all, and push them with scripts/push_images.sh
+#   scripts/images.sh --start         build all, and start the program of each once
 #   scripts/images.sh --bundle FILE   build all, and pack them with the charts for a site without internet
 #
 # Needs buildah (as root, or within `buildah unshare`) or docker with buildx, and bash 4.4.
@@ -36,6 +38,13 @@ if command -v buildah >/dev/null; then
   for path in /etc/ssl/certs /etc/pip.conf; do [ ! -e $path ] || mounts+=(--volume "$path:$path:ro"); done
   build() { buildah build --quiet --layers --isolation chroot "${platform[@]}" "${mounts[@]}" "$@"; }
   save() { buildah push --quiet --compression-format gzip --compression-level 1 "$1" "oci-archive:$2:$1"; }
+  run() {
+    local container code=0
+    container=$(buildah from --pull-never "$1")
+    buildah run --isolation chroot "$container" -- "${@:2}" || code=$?
+    buildah rm "$container" >/dev/null
+    return $code
+  }
 else
   engine=docker
   command -v docker >/dev/null || fail "nothing here can build images; install buildah, or Docker with buildx"
@@ -45,6 +54,7 @@ else
   # With provenance, the archive would contain a nested index and not one manifest.
   build() { docker build --quiet --provenance=false "${platform[@]}" "$@"; }
   save() { docker save --output "$2" "$1"; }
+  run() { docker run --rm --pull never "${platform[@]}" --entrypoint "$2" "$1" "${@:3}"; }
 fi
 
 base_image() {
@@ -93,13 +103,35 @@ build_images() {
   done
 }
 
+# Finds a missing module or library, which no test outside the image can.
+start_image() {
+  local image=localhost/fedward-$1:$version program option=--help
+  read -ra program < <(sed -n "/^FROM .* AS $1\$/,\$ s/^ENTRYPOINT //p" "${folders[$1]}/Dockerfile" | tr -d '[]",')
+  [ "$1" != ingress-proxy ] || option=-v
+  run "$image" "${program[@]}" $option || return
+  # The trainer's own program imports no torch.
+  [[ $1 != trainer* ]] || run "$image" python3.11 -c 'import fedward_node.trainer.programs.segmentation'
+}
+
 mkdir -p "$cache"
 exec 9>"$cache/lock"
 if command -v flock >/dev/null; then flock 9; fi  # macOS has none; run one build at a time there
 if [ "${1:-}" = --bundle ]; then
   build_images "${images[@]}"
   mkdir -p "$(dirname "$2")"
-  tar -cf "$2" charts docs/how-to/images.md docs/how-to/one-server.md scripts/site_server.sh -C "$cache" "${images[@]/%/.tar}"
+  tar -cf "$2" --exclude=digests.txt charts docs/how-to/{images,one-server}.md scripts/{push_images,site_server}.sh \
+    -C "$cache" "${images[@]/%/.tar}"
+elif [ "${1:-}" = --push ]; then
+  [ -n "${2:-}" ] || fail "name a registry that your cluster can reach: make push REGISTRY=registry.example.org/fedward"
+  command -v skopeo >/dev/null || fail "pushing takes skopeo; install the package of that name"
+  build_images "${images[@]}"
+  archives=("${images[@]/%/.tar}")
+  scripts/push_images.sh "$2" "${archives[@]/#/$cache/}"
+elif [ "${1:-}" = --start ]; then
+  build_images "${images[@]}"
+  for name in "${images[@]}"; do
+    start_image "$name" >"$cache/log" 2>&1 || fail "the image $name does not start: $(cat "$cache/log")"
+  done
 else
   build_images "${@:-${images[@]}}"
 fi

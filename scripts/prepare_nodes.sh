@@ -3,7 +3,7 @@
 set -euo pipefail
 packages=(
   containernetworking-plugins conntrack iproute2 ipset iptables             # nodes
-  buildah mmdebstrap                                                        # images
+  buildah mmdebstrap skopeo docker-registry                                 # images
   python3-venv                                                              # the interpreter of .ci/run
   tinyproxy nginx libnginx-mod-stream                                       # a hospital's proxy, the hub's ingress proxy
   zsh fish libfaketime                                                      # shells with completion, wrong clocks
@@ -17,6 +17,8 @@ done
 command -v chromium >/dev/null || command -v google-chrome >/dev/null || packages+=(chromium)
 if dpkg -s "${packages[@]}" >/dev/null 2>&1; then exit 0; fi
 # Debian starts a newly installed service unless it is masked.
-if [ -d /run/systemd/system ] && ! dpkg -s orthanc >/dev/null 2>&1; then systemctl mask --quiet orthanc; fi
+for service in orthanc docker-registry; do
+  if [ -d /run/systemd/system ] && ! dpkg -s $service >/dev/null 2>&1; then systemctl mask --quiet $service; fi
+done
 apt-get update -qq
 RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-remove --no-install-recommends "${packages[@]}" >/dev/null

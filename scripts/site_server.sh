@@ -131,8 +131,10 @@ metadata: {name: $namespace, labels: {pod-security.kubernetes.io/enforce: restri
 EOF
 for volume in "${@:3}"; do create_volume "${volume%%=*}" "${volume#*=}"; done
 import_images
+# A rebuilt image has the name of the one it replaces, so only this annotation makes the pods restart.
+build=$(k3s ctr images list 'name~=^localhost/fedward-' | awk '{print $1, $3}' | sort | sha256sum | cut -c1-16)
 helm upgrade --install fedward-site "$bundle/charts/fedward-site" --namespace $namespace \
   --values <(echo "images: {trainer: {repository: fedward-$trainer}}") \
-  --values "$1" --values "$2" --set imageRegistry=localhost
+  --values "$1" --values "$2" --set imageRegistry=localhost --set-string "commonAnnotations.fedward\.io/build=$build"
 k3s kubectl rollout status deployment --namespace $namespace --timeout 10m || true  # the test finds the reason
 helm test fedward-site --namespace $namespace --logs

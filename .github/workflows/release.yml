@@ -30,18 +30,37 @@ jobs:
     permissions:
       contents: write  # the release and its files
       packages: write  # images and charts on ghcr.io
-      id-token: write  # PyPI's trusted publishing
+      id-token: write  # PyPI's trusted publishing, and signing the attestations
+      attestations: write
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1  # v7.0.1
         with:
           persist-credentials: false
-      - name: Build
+      - name: Build, and start each image
         run: |
           grep -x "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
           echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
           sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache  # the trainer images take the room
           sudo CUDA12=1 IMAGE_REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}" \
             RUNBOOK_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" make release
+      - name: Scan the images
+        run: |
+          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/tools" --override-channels --channel conda-forge trivy=0.70.0
+          scan=("$RUNNER_TEMP/tools/bin/trivy" image --input "$RUNNER_TEMP/image" --scanners vuln --timeout 30m --disable-telemetry)
+          for archive in dist/images/*.tar; do
+            echo "$archive"
+            mkdir "$RUNNER_TEMP/image"
+            tar -xf "$archive" -C "$RUNNER_TEMP/image"  # Trivy reads an OCI layout only as a folder
+            "${scan[@]}" --severity HIGH,CRITICAL
+            "${scan[@]}" --severity CRITICAL --ignore-unfixed --exit-code 1
+            rm -r "$RUNNER_TEMP/image"
+          done
+      - name: List what is attested
+        run: sed -E "s|(.*)@sha256:(.*)|\2  $REGISTRY/\1|" dist/images.txt | cat - dist/SHA256SUMS >"$RUNNER_TEMP/subjects"
+      - name: Attest images, charts and wheel
+        uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a  # v3.0.0
+        with:
+          subject-checksums: ${{ runner.temp }}/subjects
       - name: Publish images and charts
         run: |
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"${{ github.token }}"

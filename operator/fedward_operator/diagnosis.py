@@ -41,6 +41,8 @@ HUB_OPERATOR = "fedward-hub-operator"
 _BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure", "LabelsDoubtful", "UpdatesDoubtful")
 _ONLY_WARNINGS = ("Degraded", "OptOutsMatched", "LabelsDoubtful", "UpdatesDoubtful")
 _NEUTRAL = ("Completed", "Suspended", "Progressing")
+_PINNED_IMAGES = "fedward.io/pinned-images"
+"""The charts set this annotation on an operator's Deployment."""
 
 
 class Level(StrEnum):
@@ -87,6 +89,12 @@ def diagnose(objects: Sequence[Object]) -> list[ObjectProblem]:
             )
         if (each["kind"], name) == ("Deployment", HUB_OPERATOR):
             findings += _missing_limits(each)
+        pinned = (each["metadata"].get("annotations") or {}).get(_PINNED_IMAGES)
+        if pinned and each["kind"] == "Deployment":
+            message = f"Helm's values pin {pinned}, which may lack the fixes of the installed chart"
+            release = each["metadata"]["labels"]["app.kubernetes.io/instance"]
+            command = f"helm get values {release} -n {namespace}"
+            findings.append(ObjectProblem(Level.WARNING, f"deployment {name}", reasons.IMAGES_PINNED, message, command))
     return sorted(findings, key=lambda finding: finding.level is not Level.ERROR)
 
 

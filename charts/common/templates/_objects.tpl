@@ -90,13 +90,6 @@ resources: {{- toYaml .resources | nindent 2 }}
 {{- dict "metadata" (include "fedward.commonMetadata" .root | fromYaml) "spec" $spec | toJson }}
 {{- end }}
 
-{{- define "fedward.image" -}}
-{{- $image := index .root.Values.images .image -}}
-{{- $registry := include "fedward.deprecated.registry" . | default .root.Values.imageRegistry }}
-{{- $version := include "fedward.deprecated.digest" . | default (printf ":%s" ($image.tag | default .root.Chart.AppVersion)) }}
-{{- with $registry }}{{ trimSuffix "/" . }}/{{ end }}{{ $image.repository }}{{ $version }}
-{{- end }}
-
 {{- define "fedward.probes" -}}
 startupProbe:
   httpGet: {path: /healthz, port: metrics}

@@ -7,7 +7,7 @@ automountServiceAccountToken: false
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {{- include "fedward.metadata" $operator | nindent 2 }}
+metadata: {{- include "fedward.metadata" (merge (include "fedward.pinnedImages.metadata" . | fromYaml) $operator) | nindent 2 }}
 spec:
   replicas: {{ .Values.operator.replicas }}
   selector:

@@ -1,0 +1,50 @@
+"""The charts pull the images that were pushed, and name those that the values hold back."""
+
+import json
+import shutil
+
+import pytest
+import yaml
+from hack.federation.helm import CHARTS, VALUES, of_kind, run
+
+pytestmark = pytest.mark.charts
+
+VERSION = yaml.safe_load((CHARTS["hub"] / "Chart.yaml").read_text())["appVersion"]
+PUSHED, OTHER = (f"sha256:{digit * 64}" for digit in "ab")
+
+
+@pytest.fixture(scope="module")
+def charts(tmp_path_factory):
+    """Both charts after a push to the registry `ours`."""
+    folder = tmp_path_factory.mktemp("pushed")
+    for part, chart in CHARTS.items():
+        lines = f"ours/fedward-operator:0.0.9@{OTHER}\nours/fedward-operator:{VERSION}@{PUSHED}\n"
+        (shutil.copytree(chart, folder / part) / "charts/common/files/digests.txt").write_text(lines)
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("part", "registry", "image", "ending", "is_pinned"),
+    [
+        ("hub", "ours/", {}, f":{VERSION}@{PUSHED}", False),
+        ("site", "ours", {"tag": VERSION}, f":{VERSION}@{PUSHED}", False),
+        ("site", "ours", {"digest": PUSHED}, f"@{PUSHED}", False),
+        ("site", "ours", {"tag": f"{VERSION}@{OTHER}"}, f":{VERSION}@{OTHER}", True),
+        ("site", "mirror", {}, f":{VERSION}", False),
+        ("site", "mirror", {"tag": f"{VERSION}@{OTHER}"}, f":{VERSION}@{OTHER}", False),
+        ("site", "mirror", {"tag": f"0.0.9@{OTHER}"}, f":0.0.9@{OTHER}", True),
+        ("hub", "mirror", {"digest": OTHER}, f"@{OTHER}", True),
+    ],
+)
+def test_an_image_has_the_pushed_digest_unless_the_values_pin_another(charts, part, registry, image, ending, is_pinned):
+    values = json.dumps({"imageRegistry": registry, "images": {"operator": image}})
+    command = ("install", part, charts / part, "--dry-run=client", "--values", VALUES / part / "defaults.yaml")
+
+    release = json.loads(run(*command, "--values", "-", "--output", "json", given=values))
+
+    manifests = [each for each in yaml.load_all(release["manifest"], yaml.CSafeLoader) if each]
+    operator = of_kind(manifests, "Deployment")[f"fedward-{part}-operator"]
+    used = operator["spec"]["template"]["spec"]["containers"][0]["image"]
+    assert used == f"{registry.rstrip('/')}/fedward-operator{ending}"
+    assert (used in release["info"]["notes"]) == is_pinned
+    assert (used in operator["metadata"]["annotations"].get("fedward.io/pinned-images", "")) == is_pinned
