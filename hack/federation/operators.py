@@ -189,7 +189,7 @@ class Federation:
         )
 
     def start_site(
-        self, name: str, crash: tuple[str, int] | None = None, token_days: int = 7, more: Sequence[str] = ()
+        self, name: str, crash: tuple[str, int] | None = None, token_days: int = 30, more: Sequence[str] = ()
     ) -> Operator:
         """Start the operator of a site that has joined before."""
         token = make(

@@ -19,7 +19,7 @@ from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import find, holds
 from fedward_operator.kube import kinds
 from fedward_operator.kube.kinds import Kind
-from fedward_operator.naming import LABEL_SIDE
+from fedward_operator.naming import LABEL_SIDE, site_namespace
 from fedward_operator.site import isolation
 from fedward_operator.site.terms import Objection, risks
 
@@ -178,6 +178,17 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
     for site in sites:
         message = site.get("message") or site["state"]
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
+
+
+def outdated_rights(sites: Sequence[Object], standby_accounts: Sequence[Object]) -> Iterator[ObjectProblem]:
+    """Yield a warning for each FederatedSite without a standby account, which release 0.5 or earlier invited."""
+    current = {each["metadata"]["namespace"] for each in standby_accounts}
+    for site in sites:
+        name = site["metadata"]["name"]
+        if not site.get("spec", {}).get("revoked") and site_namespace(name) not in current:
+            text = "the site has no standby token, so it may need a new invitation after a long outage of the hub"
+            command = f"fedward invite {name} --rights-only"
+            yield ObjectProblem(Level.WARNING, f"federatedsite {name}", reasons.RIGHTS_OUTDATED, text, command)
 
 
 def isolation_problem(policy: Object, reason: str, message: str) -> ObjectProblem:

@@ -79,6 +79,7 @@ _HUB: Gauges = {
     "site_gpus": ("GPUs that a site allocates to one job", ("site",)),
     "site_revoked": ("1 for a revoked site", ("site",)),
     "authority_not_after_timestamp_seconds": ("Expiry of the federation's CA certificate", ()),
+    "authority_not_before_timestamp_seconds": ("Start of the validity of the federation's CA certificate", ()),
 }
 _SITE: Gauges = {
     "hub_connected": ("1 while the hub accepts the site's heartbeats", ()),
@@ -159,6 +160,7 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
 
     if authority.ready.is_set():
         yield "authority_not_after_timestamp_seconds", (), authority.current.ends.timestamp()
+        yield "authority_not_before_timestamp_seconds", (), authority.current.begins.timestamp()
     # An earlier attempt's Job may still be terminating.
     aggregators = {each.owner: each for each in sorted(caches.aggregators.values(), key=lambda each: each.attempt)}
     nsites = 0

@@ -10,6 +10,8 @@ LABEL_NAMESPACE = "fedward.io/job-namespace"
 LABEL_UID = "fedward.io/job-uid"
 LABEL_ATTEMPT = "fedward.io/attempt"
 LABEL_COMPONENT = "fedward.io/component"
+AGGREGATOR = "aggregator"
+"""The value of that label on the pods of aggregators."""
 LABEL_SITE_JOB = "fedward.io/site-job"
 LABEL_SIDE = "fedward.io/side"
 """On SiteJobs: `hub` or `site`, in case both roles run in one cluster."""
@@ -128,6 +130,15 @@ INVITATION = "fedward-invitation"
 
 MEMBER = "fedward-site"
 """ServiceAccount of a site that has joined, until it is revoked."""
+
+JOINED = "fedward.io/joined"
+"""On that ServiceAccount: when the site joined, by the clock that also dates its certificates."""
+
+STANDBY = "fedward-standby"
+"""A ServiceAccount that may only renew a member's token, and the Secret with its own token, which does not expire."""
+
+ACCOUNTS = (MEMBER, STANDBY, INVITATION)
+"""All ServiceAccounts of a site at the hub."""
 
 _USER = re.compile(rf"system:serviceaccount:fedward-site-(?P<site>[^:]+):(?P<account>{INVITATION}|{MEMBER})")
 

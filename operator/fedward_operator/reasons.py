@@ -109,6 +109,7 @@ UNREACHABLE = "Unreachable"
 TOKEN_REFUSED = "TokenRefused"
 IMAGES_PINNED = "ImagesPinned"
 TOKEN_SHORTENED = "TokenShortened"
+RIGHTS_OUTDATED = "RightsOutdated"
 REVOKED = "Revoked"
 NOT_ENTITLED = "NotEntitled"
 

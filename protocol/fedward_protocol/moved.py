@@ -11,7 +11,8 @@ from types import ModuleType
 
 MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_cli.automatic": "fedward_cli.jobs.automatic",
-    "fedward_cli.deprecated.cluster": "fedward_cli.commands.deprecated_cluster",
+    "fedward_cli.deprecated.authority": "fedward_cli.cluster.authority",
+    "fedward_cli.deprecated.cluster": ("fedward_cli.commands.deprecated_cluster", "fedward_cli.commands.authority"),
     "fedward_cli.deprecated.local": ("fedward_cli.commands.deprecated_local", "fedward_cli.deprecated.arguments"),
     "fedward_cli.hub_commands": "fedward_cli.commands.admin",
     "fedward_cli.job_file": "fedward_cli.jobs.job_file",

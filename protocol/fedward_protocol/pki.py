@@ -170,6 +170,10 @@ class Authority:
         return _pem_of(self._key)
 
     @property
+    def begins(self) -> datetime:
+        return self._certificate.not_valid_before_utc
+
+    @property
     def ends(self) -> datetime:
         return self._certificate.not_valid_after_utc
 
@@ -229,6 +233,17 @@ def is_authority(certificate: x509.Certificate, federation: str) -> bool:
     except x509.ExtensionNotFound:
         return False
     return constraints.ca and f"spiffe://{federation}" in names.get_values_for_type(x509.UniformResourceIdentifier)
+
+
+def issued_at(pem: bytes) -> datetime:
+    """Return when an authority issued a certificate, to the second."""
+    return x509.load_pem_x509_certificate(pem).not_valid_before_utc + _CLOCK_SKEW
+
+
+def ca_keys(bundle: bytes) -> set[bytes]:
+    """Return the public keys of the CAs in a PEM bundle. Renewing a CA's certificate need not change its key."""
+    form = serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
+    return {each.public_key().public_bytes(*form) for each in x509.load_pem_x509_certificates(bundle)}
 
 
 def ca_fingerprint(bundle: bytes) -> str:

@@ -10,7 +10,7 @@ import grpc
 from grpc_health.v1 import health, health_pb2_grpc
 
 from fedward_protocol.crashes import CrashPlace
-from fedward_protocol.pki import CertificateFolder, Credentials, Identity
+from fedward_protocol.pki import CertificateFolder, Credentials, Identity, issued_at
 from fedward_protocol.plan import Model
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
@@ -114,6 +114,11 @@ def peer_identity(context: grpc.aio.ServicerContext[Any, Any] | grpc.ServicerCon
     if len(uris) != 1:
         raise RefusedError(Reason.IDENTITY_MISMATCH, "the certificate holds no SPIFFE ID, or more than one")
     return Identity.parse(uris[0].decode("utf-8", "replace"))
+
+
+def peer_issued_at(context: grpc.aio.ServicerContext[Any, Any]) -> float:
+    """Return when the certificate of a call's peer was issued, in Unix seconds; 0 if it has none."""
+    return next((issued_at(pem).timestamp() for pem in context.auth_context().get("x509_pem_cert", ())), 0.0)
 
 
 class Server:

@@ -9,7 +9,7 @@ from functools import partial
 
 from fedward_protocol.datasets.traits import known_traits
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, to_message
+from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, peer_issued_at, to_message
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -17,11 +17,13 @@ from fedward_server.calls import Context, count_refusal, refusing
 from fedward_server.connections import HEARTBEAT_S, Session, wait_for_change
 from fedward_server.job import Job
 from fedward_server.messages import (
+    check_certificate,
     check_job,
     check_metrics,
     check_not_dismissed,
     check_site,
     instruction_for,
+    is_superseded,
     masking_step,
     read_metrics,
     read_summaries,
@@ -45,6 +47,8 @@ class Attendance:
         hello = (await anext(messages, pb.SiteMessage())).hello
         async with refusing(job, "Attend", hello.site, context):
             check_site(peer_identity(context), hello.site, job.state)
+            issued_at = peer_issued_at(context)
+            check_certificate(hello.site, issued_at, job.state)
         try:
             check_job(hello.job, job.state)
             version = negotiate(SUPPORTED, hello.versions)
@@ -54,6 +58,7 @@ class Attendance:
             yield pb.HubMessage(abort=to_message(error))
             return
         session = job.connections.connect(hello.site, job.clock.now())
+        session.issued_at = issued_at
         job.changes.notify()
         cases = {"training": hello.training_cases, "validation": hello.validation_cases, "skipped": hello.skipped_cases}
         fields = {"site": hello.site, "round": job.state.round, **cases, "software": hello.software[:_LONGEST_TEXT]}
@@ -82,6 +87,8 @@ class Attendance:
         with job.changes.subscribe(session.site) as changed:
             while not session.over.is_set():
                 changed.clear()
+                if self._is_superseded(session) and session.site not in job.state.dismissed_sites:
+                    return
                 instruction = job.models.patches.offer(instruction_for(job.state, session.site))
                 if instruction != sent:
                     yield instruction
@@ -103,6 +110,10 @@ class Attendance:
         """Process a site's incoming messages until its stream ends, and then mark the session as over."""
         try:
             async for message in messages:
+                if self._is_superseded(session):
+                    if session.site in self._job.state.dismissed_sites:
+                        continue  # the session ends once the site has been sent its abort
+                    return
                 self._job.connections.seen(session.site, self._job.clock.now())
                 try:
                     await self._take(session.site, message)
@@ -113,6 +124,9 @@ class Attendance:
         finally:
             session.over.set()
             self._job.changes.notify()
+
+    def _is_superseded(self, session: Session) -> bool:
+        return is_superseded(session.site, session.issued_at, self._job.state)
 
     async def _take(self, site: str, message: pb.SiteMessage) -> None:
         match message.WhichOneof("body"):

@@ -23,6 +23,8 @@ class Session:
     site: str
     over: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the stream must end: the site was silent, has left, or has reconnected."""
+    issued_at: float = 0.0
+    """When the certificate of this stream was issued, in Unix seconds."""
 
 
 @dataclass

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
+from fedward_protocol.members import Members
 from fedward_protocol.reasons import Reason
 
 
@@ -119,10 +120,17 @@ class SiteFailed(Event):
 
 
 class SiteDismissed(Event):
-    """The federation has revoked a site; it is out of the job in all attempts."""
+    """The federation has revoked a site; it is out of the job in all attempts, unless it becomes a member again."""
 
     kind: Literal["SiteDismissed"] = "SiteDismissed"
     site: str
+
+
+class MembersChanged(Event):
+    """The hub has reported which of the job's sites are members of the federation."""
+
+    kind: Literal["MembersChanged"] = "MembersChanged"
+    members: Members
 
 
 class TrainingStarted(Event):
@@ -244,6 +252,7 @@ AnyEvent = (
     | SiteJoined
     | SiteFailed
     | SiteDismissed
+    | MembersChanged
     | TrainingStarted
     | MaskingPosted
     | MaskingStepClosed

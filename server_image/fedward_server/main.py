@@ -8,26 +8,28 @@ import logging
 import signal
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedward_protocol import logs, probes
+from fedward_protocol import logs, members, probes
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.rpc import Server
 from fedward_server import events
 from fedward_server.connections import Clock, wait_for_change
 from fedward_server.job import Job
 from fedward_server.journal import Journal, JournalError
 from fedward_server.lingering import LINGER_S as LINGER_S  # its released import path
 from fedward_server.lingering import wait_for_sites
+from fedward_server.listening import Listener
 from fedward_server.metrics import Metrics
 from fedward_server.models import Models
 from fedward_server.service import Aggregator
 from fedward_server.state import JobState, Phase, apply, begin
+from fedward_server.supervision import members_changed
 from fedward_server.uploads import Uploads
 
 COMPLETED, UNREADY, FAILED, STOPPED = 0, 1, 3, 143
@@ -38,8 +40,6 @@ After UNREADY (a port is taken, the journal cannot be read) another start may he
 
 HUB_LINGER_S = 600.0
 """How long the hub has to read the job's end. Its operator may be restarting."""
-
-_STOP_S = 1.0
 
 _log = logging.getLogger(__name__)
 
@@ -78,6 +78,7 @@ async def _serve(chosen: argparse.Namespace) -> int:
     except (OSError, ValueError, RefusedError) as error:
         _log.critical(f"--tls {chosen.tls} needs a readable and valid tls.crt, tls.key and ca.crt: {error}")
         return UNREADY
+    mounted = _read_members(chosen.tls / members.FILE)
     chosen.state.mkdir(parents=True, exist_ok=True)
     async with Journal(chosen.state / "journal.db") as journal:
         metrics = Metrics(plan)
@@ -85,20 +86,28 @@ async def _serve(chosen: argparse.Namespace) -> int:
         clock = Clock(state.last_event_at)
         models, uploads = Models(chosen.state / "models"), Uploads(chosen.state / "spool")
         job = Job(state, journal, models, uploads, clock, metrics, waits_for_repair=chosen.wait_for_repair)
+        if mounted is not None and (state.members is None or mounted.at > state.members.at):
+            await job.record(partial(members_changed, mounted))
         await job.record(lambda now_state, now: _attempt(now_state, chosen.attempt, plan, now))
         service = Aggregator(job)
         metrics.watch_job(job)
         metrics.watch_host(chosen.state, job.uploads.nbytes, lambda: certificates.current().x509.not_valid_after_utc)
-        server = Server(service.handler(), certificates, chosen.listen, require_client=True)
+        listener = Listener(service.handler(), certificates, chosen.listen)
         with probes.serve(chosen.metrics, metrics.registry, lambda: _obstacle(job, certificates)):
-            await server.start()
-            _log.info("serving", extra={"job": job_name, "attempt": chosen.attempt, "listen": chosen.listen})
-            code = await _until_over(job, service, chosen.initial or chosen.state / "initial.safetensors", stopped)
-            await server.stop(_STOP_S)
+            async with listener.serving():
+                _log.info("serving", extra={"job": job_name, "attempt": chosen.attempt, "listen": chosen.listen})
+                code = await _until_over(job, service, chosen.initial or chosen.state / "initial.safetensors", stopped)
     if code == FAILED and job.state.failure is not None:
         write_termination_message(f"{job.state.failure.reason}: {job.state.failure.message}")
     _log.info("stopped", extra={"state": job.state.phase.value, "exit": code})
     return code
+
+
+def _read_members(path: Path) -> members.Members | None:
+    try:
+        return members.Members.model_validate_json(path.read_bytes()) if path.exists() else None
+    except ValidationError as error:
+        raise StartError(f"{path} is no list of members; delete its Secret, which the operator writes again") from error
 
 
 async def _until_over(job: Job, service: Aggregator, initial: Path, stopped: asyncio.Event) -> int:

@@ -60,6 +60,23 @@ def check_not_dismissed(site: str, state: JobState) -> None:
         raise RefusedError(Reason.SITE_REVOKED)
 
 
+def is_superseded(site: str, issued_at: float, state: JobState) -> bool:
+    """Return whether a site's certificate, issued at this Unix time, belongs to a membership that has ended."""
+    return state.members is not None and site in state.sites and not state.members.accepts(site, issued_at)
+
+
+def check_certificate(site: str, issued_at: float, state: JobState) -> None:
+    """Check that a site is not dismissed, and that its certificate belongs to its present membership.
+
+    Raises:
+        RefusedError: SITE_REVOKED, or HUB_UNREACHABLE. Sites of all releases retry after the latter, as they must:
+            the gateway of a hospital that has joined again gets its new certificate only after a minute or two.
+    """
+    check_not_dismissed(site, state)
+    if is_superseded(site, issued_at, state):
+        raise RefusedError(Reason.HUB_UNREACHABLE, "the hub refuses certificates from before the site's new invitation")
+
+
 def check_job(job: pb.JobRef, state: JobState) -> None:
     """Check that a message belongs to this job and to its current attempt.
 

@@ -9,6 +9,7 @@ from enum import StrEnum
 from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.label_check.verdicts import Verdict, judge
+from fedward_protocol.members import Members
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.overall import WITHHELD, is_gain, is_kept
@@ -142,6 +143,8 @@ class JobState:
     label_verdicts: Mapping[str, Verdict] = field(default_factory=dict)
     conducts: Mapping[str, Conduct] = field(default_factory=dict)
     """Each site's history of refused, opposed or overly long updates; empty with secure aggregation."""
+    members: Members | None = None
+    """Which certificates of sites are valid; None, which accepts all, in a run without a hub."""
 
     @property
     def thresholds(self) -> dict[str, float]:
@@ -264,6 +267,8 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
             return _with_site(state, event.site, replace(state.sites[event.site], failure=event))
         case events.SiteDismissed():
             return _dismiss(state, event.site)
+        case events.MembersChanged():
+            return _take_members(state, event.members)
         case events.TrainingStarted() if state.last_round == 0:
             return replace(state, phase=Phase.EVALUATING, opened_at=event.at)
         case events.TrainingStarted():
@@ -315,6 +320,12 @@ def _dismiss(state: JobState, name: str) -> JobState:
         return replace(state, evaluations=evaluations)
     arrivals = {site: update for site, update in state.arrivals.items() if site != name}
     return replace(state, arrivals=arrivals, evaluations=evaluations)
+
+
+def _take_members(state: JobState, members: Members) -> JobState:
+    """Store the members; a dismissed site that has joined the federation again takes part again."""
+    back = {name: replace(state.sites[name], is_dismissed=False) for name in state.dismissed_sites & {*members.since}}
+    return replace(state, members=members, sites={**state.sites, **back})
 
 
 def _start_attempt(state: JobState, event: events.AttemptStarted) -> JobState:

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from itertools import chain
 
+from fedward_protocol.members import Members
 from fedward_protocol.pki import Identity
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import peer_identity
@@ -73,7 +74,7 @@ class Supervision:
             job.changes.notify()
 
     async def dismiss(self, request: pb.DismissRequest, context: Context) -> pb.DismissReply:
-        """Dismiss the requested sites; refuse the whole request if one of them is not in the plan."""
+        """Dismiss sites and store the members; refuse the whole request if a site to dismiss is not in the plan."""
         job = self._job
         async with refusing(job, "Dismiss", "", context):
             check_caller(peer_identity(context), hub_identity(job))
@@ -82,11 +83,21 @@ class Supervision:
                 raise RefusedError(Reason.SITE_NOT_IN_PLAN, min(strangers)[:63])
             for site in request.sites:
                 await job.record(partial(_dismissed, site))
+            if request.HasField("members"):
+                await job.record(partial(members_changed, Members.read(request.members)))
         return pb.DismissReply()
 
     def _check_uid(self, job: pb.JobRef) -> None:
         if job.uid != self._job.plan.job.uid:
             raise RefusedError(Reason.JOB_UNKNOWN, job.uid[:64])
+
+
+def members_changed(members: Members, state: JobState, now: float) -> events.MembersChanged | None:
+    """Return the event that stores the job's members, or None if the state has them."""
+    is_known = state.members is not None and state.members.since == members.since
+    if is_known and not state.dismissed_sites & members.since.keys():
+        return None
+    return events.MembersChanged(at=now, members=members)
 
 
 def _dismissed(site: str, state: JobState, now: float) -> events.SiteDismissed | None:

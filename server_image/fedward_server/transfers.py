@@ -14,7 +14,7 @@ from fedward_protocol.encodings.patches import is_rounded
 from fedward_protocol.encodings.updates import largest_update_nbytes, open_update
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.rpc import peer_identity, to_message
+from fedward_protocol.rpc import peer_identity, peer_issued_at, to_message
 from fedward_protocol.tensors import (
     Compression,
     Layout,
@@ -27,9 +27,9 @@ from fedward_server.aggregation import initial_moments
 from fedward_server.calls import Context, count_refusal, hub_identity, peer_name, refusing
 from fedward_server.job import Job
 from fedward_server.messages import (
+    check_certificate,
     check_header,
     check_job,
-    check_not_dismissed,
     check_round,
     check_site,
     is_acknowledged,
@@ -112,23 +112,24 @@ class Transfers:
         return path, nbytes
 
     async def _transfer(self, call: str, answers: AsyncGenerator[Any], context: Context) -> None:
-        """Stream `answers` to the caller. Abort if the site is dismissed, even while it is not reading."""
-        job, site = self._job, peer_name(context)
+        """Stream `answers` to the caller. Abort if the site's membership ends, even while it is not reading."""
+        job, site, issued_at = self._job, peer_name(context), peer_issued_at(context)
         async with refusing(job, call, site, context):
-            check_not_dismissed(site, job.state)
+            check_certificate(site, issued_at, job.state)
 
         async def send() -> None:
             async with aclosing(answers) as sent:
                 async for answer in sent:
                     await context.write(answer)
 
-        async def dismissed() -> None:
+        async def watch() -> None:
             with job.changes.subscribe(site) as changed:
-                while site not in job.state.dismissed_sites:
+                while True:
                     changed.clear()
+                    check_certificate(site, issued_at, job.state)
                     await changed.wait()
 
-        sending, watching = asyncio.create_task(send()), asyncio.create_task(dismissed())
+        sending, watching = asyncio.create_task(send()), asyncio.create_task(watch())
         try:
             await asyncio.wait({sending, watching}, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -137,7 +138,7 @@ class Transfers:
             await asyncio.gather(sending, watching, return_exceptions=True)
         if is_cut_off:
             async with refusing(job, call, site, context):
-                raise RefusedError(Reason.SITE_REVOKED)
+                watching.result()
         sending.result()
 
     async def submit_update(self, parts: AsyncIterator[pb.UpdatePart], context: Context) -> None:

@@ -22,11 +22,16 @@ CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 class Invitation:
     """A site invited by `fedward invite`, and the requests that its operator sends to the hub."""
 
-    def __init__(self, federation, site, *options):
+    def __init__(self, federation, site, *options, typed=None):
+        """Invite the site, or have the function `typed` write its invitation to the file NAME.yaml."""
         self.federation, self.plane, self.site = federation, federation.hub, federation.site_name(site)
         self.site_namespace = f"fedward-site-{self.site}"
         maps = f"/api/v1/namespaces/{federation.system}/configmaps"
         wait_until("Kubernetes has published its CA", lambda: "kube-root-ca.crt" in names(self.plane, maps))
+        if typed is not None:
+            self.printed = typed(self.site)
+            self._read((federation.folder / f"{self.site}.yaml").read_text())
+            return
         self.done = self.invite(*options)
         assert self.done.returncode == 0, self.done.stderr
 
@@ -34,9 +39,12 @@ class Invitation:
         """Run the command, and use the new invitation if it succeeds."""
         done = fedward(self.plane, "invite", self.site, "-n", self.federation.system, *options)
         if done.returncode == 0:
-            self.values = yaml.safe_load(done.stdout)
-            self.token = self.values["invitation"]["token"]
+            self._read(done.stdout)
         return done
+
+    def _read(self, text):
+        self.values = yaml.safe_load(text)
+        self.token = self.values["invitation"]["token"]
 
     def start(self):
         """Start the operator of a hospital that has only this invitation; return it and the token's file."""

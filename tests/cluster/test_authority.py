@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import base64
+from dataclasses import replace
 from datetime import UTC, datetime
 
+import grpc
 import pytest
 from cryptography import x509
 from hack.federation.operators import FEDERATION, make_secret, read_secret
 from hack.kube.waiting import wait_until
+from tests.cluster.hub_pages import ADMIN, type_commands
 from tests.cluster.invitations import Invitation
+from tests.cluster.test_revocation import aggregator as aggregator  # the fixture
+from tests.cluster.test_revocation import spec as spec  # its job
 
-from fedward_protocol.pki import Authority
+from fedward_operator import naming
+from fedward_protocol.pki import Authority, Credentials, ca_fingerprint
 
 pytestmark = pytest.mark.cluster
 
@@ -50,11 +56,13 @@ def test_two_operators_create_one_authority_which_remains_after_a_restart(federa
     assert authority_of(federation) == made
 
 
-def test_a_deleted_authority_is_restored(federation):
+def test_a_deleted_authority_is_replaced_by_one_with_a_new_key(federation):
     federation.start_hub(authority=CREATE)
     made = wait_until("an authority", lambda: authority_of(federation))
     federation.hub.request("DELETE", f"/api/v1/namespaces/{federation.system}/secrets/fedward-authority")
-    assert wait_until("the authority is restored", lambda: authority_of(federation)) == made
+    new = wait_until("another authority", lambda: authority_of(federation))
+    assert new["tls.key"] != made["tls.key"]
+    assert new["ca.crt"] == new["tls.crt"]
 
 
 def test_an_operator_waits_for_an_external_authority_and_ignores_invalid_ones(federation):
@@ -79,26 +87,67 @@ def test_an_operator_waits_for_an_external_authority_and_ignores_invalid_ones(fe
     south.certificate().verify_directly_issued_by(certificates(ours.ca_pem)[0])
 
 
-def test_a_new_authority_is_used_while_the_old_one_is_still_trusted(federation):
-    federation.start_hub(authority=CREATE)
-    north = Invitation(federation, "north")
-    north.start()
-    federation.wait_for_connection(north.site)
-    federation.submit("brain", [north.site])
+def connects(aggregator, credentials):
+    """Return whether a new connection to the aggregator passes TLS at both ends."""
+    with aggregator.channel(credentials) as channel:
+        try:
+            channel.unary_unary("/grpc.health.v1.Health/Check")(b"")
+        except grpc.RpcError:
+            return False
+    return True
 
-    def certificates_in_use():
-        gateway = read_secret(federation.hospital, north.site, "fedward-gateway-tls")
-        return [gateway, read_secret(federation.hub, federation.namespace, "brain-aggregator-tls")]
 
-    wait_until("the aggregator's certificate", lambda: certificates_in_use()[1])
-    old, new = authority_of(federation), Authority.create(FEDERATION, datetime.now(UTC))
-    replace_authority(
-        federation, {"tls.crt": new.ca_pem, "tls.key": new.key_pem, "ca.crt": new.ca_pem + old["tls.crt"]}
-    )
-    wait_until(
-        "both certificates are renewed",
-        lambda: [each["ca.crt"] for each in certificates_in_use()],
-        is_it=lambda trusted: trusted == [new.ca_pem + old["tls.crt"]] * 2,
-    )
-    for each in certificates_in_use():
-        certificates(each["tls.crt"])[0].verify_directly_issued_by(certificates(new.ca_pem)[0])
+def wait_until_closed(stream):
+    with pytest.raises(grpc.RpcError):
+        list(stream)
+
+
+def test_the_authority_is_rotated_without_a_gap_and_a_leaked_one_is_replaced_at_once(federation, aggregator):
+    north, south = federation.sites
+    federation.start_site(north)
+    stream = aggregator.attend(south)
+
+    def gateway():
+        files = read_secret(federation.hospital, north, "fedward-gateway-tls")
+        return Credentials(files["tls.crt"], files["tls.key"], files["ca.crt"])
+
+    def take_step(heading, number):
+        type_commands(federation, ADMIN, heading, slice(number, number + 1))
+        trusted = authority_of(federation)["ca.crt"]
+        wait_until("both ends have it", lambda: gateway().ca_pem == aggregator.secret()["ca.crt"] == trusted)
+
+    def wait_until_confirmed():
+        lease = f"/apis/coordination.k8s.io/v1/namespaces/fedward-site-{north}/leases/fedward-site"
+        wait_until(
+            "the site confirms",
+            lambda: federation.hub.request("GET", lease)["metadata"].get("annotations", {}).get(naming.TRUSTED),
+            is_it=lambda seen: seen == ca_fingerprint(gateway().ca_pem),
+        )
+
+    federation.wait_for_connection(south, "HeartbeatMissed")
+    for step in range(3):
+        wait_until_confirmed()
+        three_minutes_later = {"metadata": {"annotations": {"fedward.io/rotated": None}}}
+        federation.hub.patch(f"/api/v1/namespaces/{federation.system}/secrets/fedward-authority", three_minutes_later)
+        before = gateway()
+        take_step("Rotate the CA", step)
+        assert connects(aggregator, gateway()), "the gateway has its files first"
+        assert stream.is_active()
+        aggregator.mount()
+        if step == 2:
+            wait_until_closed(stream)
+            stream = aggregator.attend(north, gateway())
+        assert connects(aggregator, before), "the aggregator has its files first"
+        assert connects(aggregator, gateway())
+    assert not connects(aggregator, replace(aggregator.issue(north), ca_pem=gateway().ca_pem))
+    wait_until_confirmed()
+    shown = type_commands(federation, ADMIN, "Rotate the CA", slice(3, 4))
+    assert ("behind: []" in shown, "jobsBehind: []" in shown, shown.count("fingerprint")) == (True, True, 1)
+
+    leaked = gateway()
+    take_step("Replace a leaked CA", 0)
+    aggregator.mount()
+    wait_until_closed(stream)
+    aggregator.attend(north, gateway())
+    assert not connects(aggregator, replace(leaked, ca_pem=gateway().ca_pem))
+    assert federation.get("brain")["status"]["attempt"] == 1

@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
+import base64
+import json
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
 from hack.federation.commands import fedward, kubectl_of
 from hack.federation.operators import FEDERATION, GROUP, names, read_secret
-from hack.kube.waiting import wait_until
+from hack.kube.waiting import PATIENCE_S, wait_until
+from tests.cluster.hub_pages import ADMIN, HOSPITALS, type_commands
 from tests.cluster.invitations import CSRS, Invitation
+from tests.unit.operator.site.conftest import SETTINGS
 
 from fedward_cli.cluster import approvals
+from fedward_cli.cluster.doctor import examine
 from fedward_cli.cluster.kubectl import ClusterError
+from fedward_operator.kube.client import Client, load_configuration
+from fedward_operator.site.membership import Membership, SecretStore
 
 pytestmark = pytest.mark.cluster
 
@@ -25,15 +34,20 @@ def inviting(federation):
 
 
 def test_a_hospital_joins_with_only_the_printed_file_and_reconnects_after_a_restart(inviting):
-    north = Invitation(inviting, "north", "--display-name", "North Hospital")
+    def typed(site, only=slice(0, 2)):
+        return type_commands(inviting, HOSPITALS, "Invite a hospital", only, {"north": site})
+
+    north = Invitation(inviting, "north", typed=typed)
     assert (north.values["site"], north.values["federation"]) == (north.site, FEDERATION)
     assert north.values["hub"] == {"address": "hub.example.org:443", "ca": inviting.hub.ca_pem}
     assert set(north.values["invitation"]) == {"token"}
-    assert north.token not in north.done.stderr
-    assert f"-f {north.site}.yaml" in north.done.stderr
+    assert north.token not in north.printed
+    assert f"-f {north.site}.yaml" in north.printed
 
     operator, token = north.start()
     inviting.wait_for_connection(north.site)
+    assert "brats" in typed(north.site, slice(2, 3))
+    assert set(read_secret(inviting.hospital, north.site, "fedward-hub-access")) == {"token"}
     north.wait_for_revocation()
     assert north.request_certificate() == 401
     files = read_secret(inviting.hospital, north.site, "fedward-gateway-tls")
@@ -93,6 +107,98 @@ def test_a_site_renews_its_membership_until_it_is_revoked_and_is_not_invited_aga
     assert "fedward-invitation" not in names(inviting.hub, accounts)
 
 
+def test_a_site_that_is_deleted_and_invited_again_while_the_operator_is_down_loses_its_token(inviting):
+    north = Invitation(inviting, "north")
+    assert north.request_certificate() == 201
+    north.certificate()
+    _, token = north.own_token()
+    standby = read_secret(inviting.hub, north.site_namespace, "fedward-standby")["token"].decode()
+    assert north.own_token(standby)[0] == 201
+    assert north.call("GET", f"{GROUP}/namespaces/{north.site_namespace}/sitejobs", token=standby)[0] == 403
+    inviting.running[0].kill()
+
+    type_commands(inviting, HOSPITALS, "Remove a hospital", slice(1, 2), {"north": north.site})
+
+    for each in (token, standby, north.token):
+        north.wait_for_revocation(each)
+    rbac = "/apis/rbac.authorization.k8s.io/v1"
+    wait_until("no rights", lambda: not names(inviting.hub, f"{rbac}/namespaces/{north.site_namespace}/rolebindings"))
+    wait_until("nor in the cluster", lambda: north.site_namespace not in names(inviting.hub, f"{rbac}/clusterroles"))
+    done = fedward(inviting.hub, "revoke", "site", north.site, "--yes")
+    assert (done.returncode, "had been deleted" in done.stdout) == (0, True), done.stderr
+    assert north.invite().returncode == 0
+    assert [north.own_token(each)[0] for each in (token, standby)] == [401, 401]
+
+
+def test_a_token_that_is_in_use_has_ended_when_its_site_has_been_readmitted(inviting):
+    north = Invitation(inviting, "north")
+    assert north.request_certificate() == 201
+    north.certificate()
+    _, token = north.own_token()
+    path = f"/api/v1/namespaces/{north.site_namespace}/secrets/fedward-standby"
+    assert north.call("GET", path, token=token)[0] == 200
+    assert north.invite("--readmit").returncode == 0
+    assert north.call("GET", path, token=token)[0] == 401
+
+
+def expired(token):
+    """Return the token as it would be a year later: the API server refuses it, and its claims show why."""
+    header, payload, signature = token.decode().split(".")
+    claims = json.loads(base64.urlsafe_b64decode(payload + "=="))
+    claims |= {name: claims[name] - 365 * 86400 for name in ("iat", "exp")}
+    return ".".join([header, base64.urlsafe_b64encode(json.dumps(claims).encode()).decode(), signature])
+
+
+def test_a_site_of_an_earlier_release_returns_after_its_short_token_has_expired(federation):
+    north = federation.invite("north")
+
+    def outdated():
+        findings = examine(None, kubectl_of(federation.hub)).findings
+        return [each.command for each in findings if each.reason == "RightsOutdated"]
+
+    def access():
+        return read_secret(federation.hospital, north, "fedward-hub-access")
+
+    assert outdated() == [f"fedward invite {north} --rights-only"]
+    type_commands(federation, ADMIN, "After an outage", names={"north": north})
+    assert outdated() == []
+    wait_until("a standby token", lambda: read_secret(federation.hub, f"fedward-site-{north}", "fedward-standby"))
+    operator = federation.start_site(north, token_days=1)
+    wait_until("the site has it", lambda: "standby" in access())
+    operator.kill()
+    token = base64.b64encode(expired(access()["token"]).encode()).decode()
+    federation.hospital.patch(f"/api/v1/namespaces/{north}/secrets/fedward-hub-access", {"data": {"token": token}})
+    kubectl_of(federation.hub)(["delete", "lease", "--all", "-n", f"fedward-site-{north}"])
+
+    federation.restart(operator)
+
+    leases = f"/apis/coordination.k8s.io/v1/namespaces/fedward-site-{north}/leases"
+    wait_until("a heartbeat", lambda: names(federation.hub, leases))
+
+
+async def test_a_site_keeps_renewing_its_token_while_the_hubs_operator_is_stopped_for_two_weeks(federation):
+    north = federation.invite("north")
+    federation.start_site(north).kill()
+    hub = {"hub": federation.hub_address, "hub_ca": federation.hub_ca, "hub_server_name": "localhost"}
+    settings = replace(SETTINGS, site=north, federation=FEDERATION, invitation=federation.folder / "none", **hub)
+    async with Client(await load_configuration(federation.hospital.admin_kubeconfig), "fedward-site") as client:
+        secrets, later = SecretStore(client, north), datetime.now(UTC) + timedelta(days=14)
+        site = Membership(secrets, settings, lambda *_: None, lambda: later, lambda: None)
+        async with site.hub:
+            tokens = {(await secrets.read("fedward-hub-access"))["token"]}
+            for _ in range(2):
+                await site.renew()
+                tokens.add((await secrets.read("fedward-hub-access"))["token"])
+            assert len(tokens) == 3
+
+            federation.start_hub()
+            before = site.certificate_expires
+            async with asyncio.timeout(PATIENCE_S):
+                while site.certificate_expires == before:
+                    await site.renew()
+    assert before < later < site.certificate_expires
+
+
 def test_an_invitation_can_only_request_membership(inviting):
     north, south = Invitation(inviting, "north"), Invitation(inviting, "south")
     for path in (
@@ -131,8 +237,11 @@ def test_a_new_invitation_revokes_the_old_one_and_keeps_the_sites_settings(invit
 
 
 def test_a_site_is_approved_by_comparing_its_key(inviting):
-    north = Invitation(inviting, "north", "--approval", "manual")
-    assert f"fedward approve site {north.site}" in north.done.stderr
+    def typed(site):
+        return type_commands(inviting, HOSPITALS, "Confirm who has joined", slice(0, 1), {"south": site})
+
+    north = Invitation(inviting, "north", typed=typed)
+    assert f"fedward approve site {north.site}" in north.printed
     operator, _ = north.start()
     wait_until("it requests a certificate", lambda: north.site in fedward(inviting.hub, "approve", "site").stdout)
     shown = fedward(inviting.hub, "approve", "site", north.site, stdin="n\n")
@@ -140,8 +249,8 @@ def test_a_site_is_approved_by_comparing_its_key(inviting):
     (key,) = [line.split()[-1] for line in shown.stdout.splitlines() if "SHA256:" in line]
     assert key in operator.log.read_text(), "the hospital's log shows the same key"
     assert north.conditions() == []
-    approved = fedward(inviting.hub, "approve", "site", north.site, "--yes")
-    assert (approved.returncode, approved.stderr) == (0, "")
+    approved = type_commands(inviting, HOSPITALS, "Confirm who has joined", slice(1, 2), {"south": north.site})
+    assert approved.endswith("Approved.\n")
     inviting.wait_for_connection(north.site)
 
 

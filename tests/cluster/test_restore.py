@@ -6,12 +6,14 @@ import json
 import re
 
 import pytest
-from hack.federation.commands import fedward, kubectl_of
-from hack.federation.operators import GROUP, POLICY, end_pod, install_crds, jobs, names, the_pod
+import yaml
+from hack.federation.commands import kubectl_of
+from hack.federation.operators import FEDERATION, GROUP, POLICY, end_pod, jobs, names, the_pod
 from hack.kube.api import Api
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 from hack.link import Link
+from tests.cluster.hub_pages import BACKUP, type_commands
 from tests.cluster.invitations import Invitation
 
 from fedward_operator import naming
@@ -29,7 +31,6 @@ def target(request, federation, tmp_path):
         yield before
         return
     with simulated_cluster(tmp_path / "empty", "empty") as plane:
-        install_crds(plane)
         federation.hub_ca.write_text(before.ca_pem + plane.ca_pem)
         api, path = Api(before.admin_kubeconfig), f"/api/v1/namespaces/{federation.system}"
         for number in range(500):  # a cluster that has been in use
@@ -48,13 +49,17 @@ def ingress(federation):
 def back_up(federation, site):
     for name, word in (("done", "Completed"), ("brain", "startTime"), ("lost", "startTime")):
         wait_until("a record", lambda n=name, w=word: w in str(federation.get(n)["metadata"].get("annotations")))
-    done = fedward(federation.hub, "dump", "-n", federation.system)
-    assert done.returncode == 0, done.stderr
-    backup = json.loads(done.stdout)
+    type_commands(federation, BACKUP, "Backup", slice(0, 2))
+    file = federation.folder / "hub.json"
+    assert file.stat().st_mode & 0o077 == 0
+    backup = json.loads(file.read_text())
     # The control plane is shared with other tests. One volume is missing from the backup.
     is_own = re.compile(rf"\b({federation.namespace}|{federation.system}|{site})\b").search
     own = [each for each in backup["items"] if is_own(str(each)) and "lost-aggregator" not in str(each)]
-    return json.dumps({**backup, "items": own})
+    file.write_text(json.dumps({**backup, "items": own}))
+    proxy = {"service": {"type": "ClusterIP"}}  # this cluster has no load balancer
+    values = {"domain": FEDERATION, "researchNamespaces": [federation.namespace], "ingressProxy": proxy}
+    (federation.folder / "values.yaml").write_text(yaml.safe_dump(values))
 
 
 def lose_hub(federation, site):
@@ -85,18 +90,24 @@ def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_fin
     federation.wait_for_site(state="Training")
     before = {name: federation.get(name)["status"] for name in ("done", "brain")}
     copy = federation.site_job("brain", north)["metadata"]["uid"]
-    backup = back_up(federation, north)
+    back_up(federation, north)
 
     operator.kill()
     ingress.target = NOWHERE
     ingress.cut()
     lose_hub(federation, north)
-    if target is not federation.hub:
-        federation.install_hub(target)
-    kubectl_of(target)(["apply", "--server-side", "--force-conflicts", "-f", "-"], backup)
-    federation.restart(operator, more=[f"--kubeconfig={target.kubeconfig(federation.hub_user)}"])
+    is_empty, federation.hub = target is not federation.hub, target
+    type_commands(federation, BACKUP, "Restore", slice(0, 5) if is_empty else slice(3, 4))
+    user = f"system:serviceaccount:{federation.system}:fedward-hub" if is_empty else federation.hub_user
+    federation.restart(operator, more=[f"--kubeconfig={target.kubeconfig(user)}"])
     ingress.target = target.url.removeprefix("https://")
-    token.write_text(Invitation(federation, "north").token)
+    federation.wait_for("brain", "Admitted", "True")
+    assert federation.site_of().get("reason") != "SiteRevoked"
+
+    def invite(site):
+        return type_commands(federation, BACKUP, "Restore", slice(5, 6), {"north": site})
+
+    token.write_text(Invitation(federation, "north", typed=invite).token)
 
     federation.wait_for("lost", "Running", "False", "VolumeMissing")
     federation.wait_for("done", "Completed", "True")

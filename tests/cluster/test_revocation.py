@@ -15,9 +15,11 @@ from functools import partial
 import grpc
 import numpy as np
 import pytest
-from hack.federation.operators import FEDERATION, read_secret
+from hack.federation.operators import FEDERATION, jobs, names, read_secret
 from hack.kube.control_plane import free_ports
 from hack.kube.waiting import wait_until
+from tests.cluster.hub_pages import HOSPITALS, type_commands
+from tests.cluster.invitations import Invitation
 
 from fedward_protocol import rpc
 from fedward_protocol.pki import Identity, aggregator_name
@@ -66,14 +68,29 @@ class Aggregator:
         self.plan = Plan.parse(plan.encode())
         (folder / "plan.json").write_text(plan)
         (folder / "tls").mkdir()
-        for name, content in read_secret(federation.hub, federation.namespace, "brain-aggregator-tls").items():
-            (folder / "tls" / name).write_bytes(content)
+        self.mount()
         (folder / "state").mkdir()
         write_tensors(folder / "state" / "initial.safetensors", {"w": np.zeros(8, "f4")})
 
-    def start(self):
+    def secret(self):
+        return read_secret(self.federation.hub, self.federation.namespace, "brain-aggregator-tls")
+
+    def mount(self):
+        """Refresh the files of its Secret, as the kubelet does."""
+        for name, content in self.secret().items():
+            (self.folder / "tls" / name).write_bytes(content)
+
+    def start(self, attempt=1):
+        self.attempt = attempt
         with (self.folder / "log").open("ab") as log:
-            arguments = ["--plan", self.folder / "plan.json", "--attempt", "1", "--state", self.folder / "state"]
+            arguments = [
+                "--plan",
+                self.folder / "plan.json",
+                "--attempt",
+                str(attempt),
+                "--state",
+                self.folder / "state",
+            ]
             arguments += ["--tls", self.folder / "tls", "--listen", f"127.0.0.1:{self.port}", "--metrics"]
             self.process = subprocess.Popen(
                 [sys.executable, "-m", "fedward_server", *arguments, f"127.0.0.1:{free_ports(1)[0]}"], stderr=log
@@ -83,41 +100,46 @@ class Aggregator:
         self.process.kill()
         self.process.wait()
 
-    def stub(self, site):
-        """Connect as a site's gateway, with a certificate that is valid even after a revocation."""
-        issued = self.federation.authority.issue(
-            Identity(FEDERATION, "site", site), [], datetime.now(UTC), timedelta(hours=1)
-        )
+    def issue(self, site):
+        identity = Identity(FEDERATION, "site", site)
+        return self.federation.authority.issue(identity, [], datetime.now(UTC), timedelta(hours=1))
+
+    def stub(self, site, issued=None):
+        """Connect as a site's gateway, by default with a certificate that is valid even after a revocation."""
+        return FederationStub(self.channel(issued or self.issue(site)))
+
+    def channel(self, issued):
         name = aggregator_name("brain", self.federation.namespace, FEDERATION)
         options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", name), ("grpc.enable_http_proxy", 0))
-        channel = grpc.secure_channel(f"127.0.0.1:{self.port}", rpc.channel_credentials(issued), options)
-        return FederationStub(channel)
+        return grpc.secure_channel(f"127.0.0.1:{self.port}", rpc.channel_credentials(issued), options)
 
-    def attend(self, site):
+    def attend(self, site, issued=None):
         """Attend, and return the stream after its welcome; raises RpcError if it is refused."""
-        stream, answer = self.connect(site)
+        stream, answer = self.connect(site, issued)
         assert answer == "welcome"
         return stream
 
-    def connect(self, site):
+    def connect(self, site, issued=None):
         """Return a new stream and the kind of its first message."""
         ended = threading.Event()
 
         def messages():
-            job = pb.JobRef(uid=self.plan.job.uid, attempt=1)
+            job = pb.JobRef(uid=self.plan.job.uid, attempt=self.attempt)
             versions = pb.VersionRange(lowest=1, highest=1)
             yield pb.SiteMessage(hello=pb.Hello(job=job, site=site, versions=versions, training_cases=4))
             while not ended.wait(2.0):
                 yield pb.SiteMessage(heartbeat=pb.Heartbeat())
 
-        stream = self.stub(site).Attend(messages(), wait_for_ready=True)
+        stream = self.stub(site, issued).Attend(messages(), wait_for_ready=True)
         stream.add_callback(ended.set)
         return stream, next(stream).WhichOneof("body")
 
-    def refusal(self, site):
+    def refusal(self, site, issued=None):
         """Return the reason if a new stream of the site is refused, else None."""
         try:
-            self.connect(site)[0].cancel()  # an abort is no refusal yet: the site was revoked after it connected
+            self.connect(site, issued)[
+                0
+            ].cancel()  # an abort is no refusal yet: the site was revoked after it connected
         except grpc.RpcError as error:
             return dict(error.trailing_metadata()).get(rpc.REASON_KEY)
         return None
@@ -155,13 +177,15 @@ def aggregator(federation, spec, tmp_path, monkeypatch):
         sys.stderr.write((made.folder / "log").read_text())  # pytest shows it where a test failed
 
 
-def test_a_site_revoked_while_the_operator_was_down_is_dismissed_and_the_job_continues(federation, aggregator):
+def test_a_site_revoked_while_the_operator_was_down_is_dismissed_and_returns_with_a_new_key(federation, aggregator):
     north, south = federation.sites
-    streams = {site: aggregator.attend(site) for site in (north, south)}
+    old = {site: aggregator.issue(site) for site in (north, south)}
+    streams = {site: aggregator.attend(site, old[site]) for site in (north, south)}
     federation.wait_for("brain", "Running", "True", "Training")
     federation.running[0].kill()
-    federation.revoke(north)
-    federation.restart(federation.running[0])
+    type_commands(federation, HOSPITALS, "Remove a hospital", slice(0, 1), {"north": north})
+    assert "fedward-site" not in names(federation.hub, f"/api/v1/namespaces/fedward-site-{north}/serviceaccounts")
+    operator = federation.restart(federation.running[0])
     aborted = next(message for message in streams[north] if message.WhichOneof("body") == "abort")
     assert aborted.abort.reason == Reason.SITE_REVOKED
     wait_until("it is refused", partial(aggregator.refusal, north), is_it=lambda reason: reason == Reason.SITE_REVOKED)
@@ -170,12 +194,35 @@ def test_a_site_revoked_while_the_operator_was_down_is_dismissed_and_the_job_con
     assert "reason" not in federation.get("brain")["status"]["sites"][1]
     assert next(message for message in streams[south] if message.WhichOneof("body") == "train").train.round == 1
 
+    def readmit(site):
+        return type_commands(federation, HOSPITALS, "Readmit a hospital", slice(0, 1), {"north": site})
 
-def test_a_site_revoked_while_the_aggregator_was_down_cannot_reconnect(federation, aggregator):
+    # The key of south was stolen. It is readmitted without a revocation, so the job keeps its quorum.
+    Invitation(federation, "south", typed=readmit)
+    assert "abort" not in [message.WhichOneof("body") for message in streams[south]]
+    assert aggregator.refusal(south, old[south]) == Reason.HUB_UNREACHABLE
+
+    assert Invitation(federation, "north", typed=readmit).request_certificate() == 201
+    wait_until("a new attempt", lambda: jobs(federation.hub, federation.namespace) == ["brain-aggregator-2"])
+    part = f"/apis/fedward.io/v1alpha1/namespaces/fedward-site-{north}/sitejobs"
+    wait_until("for the site too", lambda: federation.hub.request("GET", part)["items"][0]["spec"]["attempt"] == 2)
+    operator.kill()
+    aggregator.kill()
+    aggregator.mount()
+    aggregator.start(attempt=2)
+    assert aggregator.refusal(north, old[north]) == Reason.HUB_UNREACHABLE
+    stream = aggregator.attend(north)
+    assert next(message for message in stream if message.WhichOneof("body") == "train").train.round == 1
+    federation.restart(operator)
+    federation.wait_for_site(name=north, state="Training")
+    assert federation.get("brain")["status"]["attempt"] == 2
+
+
+def test_a_site_deleted_while_the_aggregator_was_down_cannot_reconnect(federation, aggregator):
     north, _ = federation.sites
     aggregator.attend(north)
     aggregator.kill()
-    federation.revoke(north)
+    federation.hub.request("DELETE", f"/apis/fedward.io/v1alpha1/federatedsites/{north}")
     aggregator.start()
     is_revoked = lambda reason: reason == Reason.SITE_REVOKED  # noqa: E731
     wait_until("it is refused", partial(aggregator.refusal, north), is_it=is_revoked)

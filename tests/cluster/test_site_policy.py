@@ -138,4 +138,4 @@ def test_the_doctor_warns_of_a_shortened_token(federation):
             each for each in diagnose([federation.hospital.request("GET", path)]) if each.reason == "TokenShortened"
         ],
     )
-    assert "limits tokens to 24 hours: after 20.6 hours" in warning.message
+    assert "token lasts 24 hours: after 20.6 hours" in warning.message

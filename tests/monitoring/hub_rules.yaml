@@ -181,6 +181,18 @@ tests:
     - {value: 1, labels: '{alertname="FedwardHubOperatorStuck",instance="hub-2"}'}
     - {value: 1, labels: '{alertname="FedwardHubOperatorStuck",instance="hub-4"}'}
 
+- name: a CA of 90 days is reported only if cert-manager has not renewed it
+  interval: 1m
+  input_series:
+  # 22.5 days, a quarter of its life, are left after 20 minutes.
+  - {series: 'fedward_operator_authority_not_after_timestamp_seconds', values: 1945200x60}
+  - {series: 'fedward_operator_authority_not_before_timestamp_seconds', values: -5830800x60}
+  promql_expr_test:
+  - {expr: 'ALERTS{alertname="FedwardCACertificateExpiring"}', eval_time: 15m}
+  - expr: count(ALERTS{alertname="FedwardCACertificateExpiring",alertstate="firing"})
+    eval_time: 40m
+    exp_samples: [{value: 1, labels: '{}'}]
+
 - name: the operator loses its leader and stops later
   interval: 1m
   input_series:

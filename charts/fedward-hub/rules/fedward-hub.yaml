@@ -179,7 +179,11 @@ groups:
       runbook_url: docs/reference/alerts.md#fedwardsiteupdatesdoubtful
 
   - alert: FedwardCACertificateExpiring
-    expr: min(fedward_operator_authority_not_after_timestamp_seconds) - time() < 60 * 86400
+    # Only in the last quarter of its life, because cert-manager renews a certificate when a third is left.
+    expr: |-
+      min(fedward_operator_authority_not_after_timestamp_seconds) - time() < 60 * 86400
+        unless min(fedward_operator_authority_not_after_timestamp_seconds) - time()
+          > min(fedward_operator_authority_not_after_timestamp_seconds - fedward_operator_authority_not_before_timestamp_seconds) / 4
     for: 10m
     labels: {severity: critical}
     annotations:

@@ -24,7 +24,11 @@ rules:
     resourceNames: [fedward.io/site]
     verbs: [approve, sign]
   - {apiGroups: [""], resources: [serviceaccounts], verbs: [create]}
-  - {apiGroups: [""], resources: [serviceaccounts], resourceNames: [fedward-site, fedward-invitation], verbs: [patch, delete]}
+  - {apiGroups: [""], resources: [serviceaccounts], resourceNames: [fedward-site], verbs: [list, watch, patch]}
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    resourceNames: [fedward-site, fedward-standby, fedward-invitation]
+    verbs: [delete]
 ---
 {{ include "fedward.roleBinding" $cluster }}
 ---

@@ -17,8 +17,16 @@ from fedward_cli.cluster.kubectl import (
     listed,
 )
 from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
-from fedward_operator.diagnosis import CHECKED, HUB_OPERATOR, Level, ObjectProblem, check_proxy, diagnose
-from fedward_operator.naming import LABEL_COMPONENT
+from fedward_operator.diagnosis import (
+    CHECKED,
+    HUB_OPERATOR,
+    Level,
+    ObjectProblem,
+    check_proxy,
+    diagnose,
+    outdated_rights,
+)
+from fedward_operator.naming import LABEL_COMPONENT, STANDBY
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,9 +82,24 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
         findings += _examine_proxies(objects, run)
     except ForbiddenError as error:
         unreadable.append(f"whether the hub's proxy limits connections; that takes the right to {error.right}")
+    outdated, unlisted = _examine_rights(objects, run) if namespace is None else ([], [])
+    findings += outdated
+    unreadable += unlisted
     openings, unchecked = _examine_isolation(objects, run)
     findings = sorted([*findings, *openings], key=lambda finding: finding.level is not Level.ERROR)
     return Diagnosis(findings, [*unreadable, *unchecked], len(objects))
+
+
+def _examine_rights(objects: list[Object], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
+    """Return the sites whose rights at the hub are outdated, and the check if it could not be made."""
+    sites = [each for each in objects if each["kind"] == "FederatedSite"]
+    if not sites:
+        return [], []
+    try:
+        accounts = listed(run, "serviceaccounts", "--all-namespaces", f"--field-selector=metadata.name={STANDBY}")
+    except ForbiddenError as error:
+        return [], [f"whether the sites' rights are up to date; that takes the right to {error.right}"]
+    return list(outdated_rights(sites, accounts)), []
 
 
 def _examine_proxies(objects: list[Object], run: Kubectl) -> Iterator[ObjectProblem]:

@@ -186,7 +186,9 @@ def listed(run: Kubectl, kind: str, *options: str) -> list[Object]:
 def apply(run: Kubectl, documents: Sequence[Object]) -> None:
     """Create or update Kubernetes objects by server-side apply, taking over any conflicting fields."""
     document = json.dumps({"apiVersion": "v1", "kind": "List", "items": list(documents)})
-    run(["apply", "--server-side", "--force-conflicts", "--field-manager=fedward", "-f", "-"], document)
+    # The server validates. kubectl would first download its whole schema, which times out on a busy cluster.
+    options = ("--server-side", "--force-conflicts", "--field-manager=fedward", "--validate=false")
+    run(["apply", *options, "-f", "-"], document)
 
 
 def within(namespace: str | None) -> list[str]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+import time
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from importlib import resources
@@ -13,6 +15,7 @@ import yaml
 
 from fedward_cli.cluster.kubectl import (
     ClusterError,
+    ForbiddenError,
     Kubectl,
     Object,
     apply,
@@ -24,8 +27,13 @@ from fedward_cli.cluster.kubectl import (
 from fedward_cli.errors import InputError
 from fedward_operator import naming
 from fedward_operator.api.common import API_VERSION, parse_duration
-from fedward_operator.naming import INVITATION, MEMBER
+from fedward_operator.kube.kinds import FEDERATED_SITE, SERVICE_ACCOUNT
+from fedward_operator.naming import INVITATION, MEMBER, STANDBY
 from fedward_operator.site.tokens import read_token
+
+_TOKEN_SECRET = "kubernetes.io/service-account-token"  # noqa: S105 the type of a Secret
+_TOKEN_CACHE_S = 11.0
+"""An API server accepts a token for up to ten seconds after its account was deleted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +45,7 @@ class Invitation:
         ca: CA of the hub's API server, PEM.
         token: One-time secret.
         is_manual: A person at the hub has to approve the site.
-        warning: A message if the API server shortened the token's lifetime.
+        warning: A message if the API server shortened the token's lifetime, or refused the standby token.
     """
 
     site: str
@@ -73,6 +81,7 @@ def invite(
     approval: str | None = None,
     end_membership: bool = False,
     run: Kubectl = kubectl,
+    readmit: bool = False,
 ) -> Invitation:
     """Invite a hospital; an earlier invitation of the same site becomes invalid.
 
@@ -84,6 +93,7 @@ def invite(
         approval: `automatic` or `manual`; unchanged where None.
         end_membership: Whether to invite a site again that has joined with manual approval. This excludes the site
             until it is approved again.
+        readmit: Whether to end the site's key and token, and to lift a revocation.
 
     Raises:
         InputError: The name or the lifetime is invalid.
@@ -92,6 +102,48 @@ def invite(
     if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,38}[a-z0-9])?", site):
         text = f'"{site}" is no valid site name: use at most 40 lower-case letters, digits and hyphens'
         raise InputError(f"SITE: {text}")
+    lifetime = _lifetime(expires)
+    hub, ca = (find(run, "configmap", name, namespace) for name in ("fedward-hub", "kube-root-ca.crt"))
+    if hub is None or ca is None:
+        raise ClusterError(f"there is no hub in the namespace {namespace}: name its release's namespace with -n")
+
+    found = find(run, "federatedsite", site)
+    spec = dict((found or {}).get("spec", {}))
+    # `revoked` is not applied, so that a revocation at this moment stays.
+    is_revoked = spec.pop("revoked", False)
+    if is_revoked and not readmit:
+        raise ClusterError(f"{site} was revoked; to readmit it, add --readmit. Its earlier key and token stay invalid")
+    spec |= {name: value for name, value in (("displayName", display_name), ("approval", approval)) if value}
+    is_manual, home = spec.get("approval") == "manual", within(naming.site_namespace(site))
+    has_joined = find(run, "serviceaccount", MEMBER, naming.site_namespace(site)) is not None
+    stays_member = has_joined and found is not None and not readmit
+    if stays_member and is_manual and not end_membership:
+        text = f"{site} has joined with manual approval; a new invitation excludes it until it is approved again"
+        raise ClusterError(f"{text}. Add --yes to continue")
+    # With manual approval, whoever has the new invitation would otherwise get the site's token without an approval.
+    if is_manual or not stays_member:
+        _end_membership(site, run)
+        was_deleted = found is None and find(run, "namespace", naming.site_namespace(site)) is not None
+        if has_joined or readmit or was_deleted:
+            time.sleep(_TOKEN_CACHE_S)  # or the old token could still read the new standby token
+    if is_revoked:
+        _set_revoked(site, False, run)
+
+    apply(run, [{"apiVersion": API_VERSION, "kind": "FederatedSite", "metadata": {"name": site}, "spec": spec}])
+    without_standby = grant_rights(site, run)
+    # Deleting the account invalidates the tokens of earlier invitations.
+    run(["delete", "serviceaccount", INVITATION, "--ignore-not-found", *home])
+    apply(run, [_account(site, INVITATION, _owners(site, run))])
+    duration = f"{lifetime.total_seconds():.0f}s"
+    created = json.loads(run(["create", "token", INVITATION, "--duration", duration, "-o", "json", *home]))
+    token, ends = created["status"]["token"], created["status"]["expirationTimestamp"]
+    data = hub["data"]
+    address = data.get("address") or data["door"]  # its name in the first release
+    warning = without_standby or shortened(token, lifetime)
+    return Invitation(site, data["federation"], address, ca["data"]["ca.crt"], token, ends, is_manual, warning)
+
+
+def _lifetime(expires: str) -> timedelta:
     if days := re.fullmatch(r"([0-9]{1,5})d", expires):
         expires = f"{24 * int(days[1])}h"
     try:
@@ -100,40 +152,7 @@ def invite(
         raise InputError(f"--expires: {error}") from None
     if lifetime < timedelta(minutes=10):  # the API server issues no shorter tokens
         raise InputError("--expires: must be at least 10m")
-    hub, ca = (find(run, "configmap", name, namespace) for name in ("fedward-hub", "kube-root-ca.crt"))
-    if hub is None or ca is None:
-        raise ClusterError(f"there is no hub in the namespace {namespace}: name its release's namespace with -n")
-
-    spec = dict((find(run, "federatedsite", site) or {}).get("spec", {}))
-    # `revoked` is not applied, so that a revocation at this moment stays.
-    if spec.pop("revoked", False):
-        command = f"""kubectl patch federatedsite {site} --type=merge -p '{{"spec":{{"revoked":false}}}}'"""
-        raise ClusterError(
-            f"{site} was revoked; to readmit it, first run: {command}\n"
-            "That also makes its old key valid again. If the key may be stolen, invite the hospital under a new name."
-        )
-    spec |= {name: value for name, value in (("displayName", display_name), ("approval", approval)) if value}
-    is_manual, home = spec.get("approval") == "manual", within(naming.site_namespace(site))
-    if is_manual and find(run, "serviceaccount", MEMBER, naming.site_namespace(site)) is not None:
-        # Otherwise whoever has the new invitation would get the site's token without an approval.
-        if not end_membership:
-            text = f"{site} has joined with manual approval; a new invitation excludes it until it is approved again"
-            raise ClusterError(f"{text}. Add --yes to continue")
-        run(["delete", "serviceaccount", MEMBER, "--ignore-not-found", *home])
-
-    metadata = {"name": site}
-    apply(
-        run, [{"apiVersion": API_VERSION, "kind": "FederatedSite", "metadata": metadata, "spec": spec}, *rights(site)]
-    )
-    # Deleting the account invalidates the tokens of earlier invitations.
-    run(["delete", "serviceaccount", INVITATION, "--ignore-not-found", *home])
-    run(["create", "serviceaccount", INVITATION, *home])
-    created = json.loads(run(["create", "token", INVITATION, "--duration", expires, "-o", "json", *home]))
-    token, ends = created["status"]["token"], created["status"]["expirationTimestamp"]
-    data = hub["data"]
-    address = data.get("address") or data["door"]  # its name in the first release
-    warning = shortened(token, lifetime)
-    return Invitation(site, data["federation"], address, ca["data"]["ca.crt"], token, ends, is_manual, warning)
+    return lifetime
 
 
 def shortened(token: str, requested: timedelta) -> str | None:
@@ -143,10 +162,10 @@ def shortened(token: str, requested: timedelta) -> str | None:
     if lifetime >= requested:
         return None
     hour = timedelta(hours=1)
-    outage = validity.ends - validity.renewal
     return (
         f"the hub's API server limits tokens to {lifetime / hour:g} hours. Invitations expire that early, and a site "
-        f"that cannot reach the hub for more than {outage // hour} hours may need a new one"
+        f"of release 0.5 or earlier that cannot reach the hub for more than {validity.reserve // hour} hours may need "
+        "a new one"
     )
 
 
@@ -156,18 +175,85 @@ def rights(site: str) -> list[Object]:
     return list(yaml.safe_load_all(text.replace("SITE", site)))
 
 
-def jobs_of(site: str, run: Kubectl = kubectl) -> list[str]:
-    """Return the jobs that a site takes part in, as namespace/name.
+def grant_rights(site: str, run: Kubectl = kubectl) -> str | None:
+    """Give a site the rights of this release; return a warning if the cluster refuses its standby token.
 
     Raises:
-        ClusterError: there is no such site.
+        ClusterError: there is no such site, or it is revoked.
     """
-    if find(run, "federatedsite", site) is None:
-        raise ClusterError(f"there is no site {site}; kubectl get fsite lists them")
+    owners = _owners(site, run)
+    namespace, *roles = rights(site)
+    for each in roles:
+        each["metadata"]["ownerReferences"] = owners
+    # The namespace outlasts the site, because its SiteJobs record what the hospital has declined.
+    apply(run, [namespace, *roles, _account(site, STANDBY, owners)])
+    metadata = {
+        "namespace": naming.site_namespace(site),
+        "name": STANDBY,
+        "annotations": {"kubernetes.io/service-account.name": STANDBY},
+    }
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": _TOKEN_SECRET}
+    try:
+        apply(run, [secret])
+    except ClusterError as error:  # some clusters forbid such Secrets
+        return f"{site} has no standby token, so it may need a new invitation after a long outage: {error}"
+    return None
+
+
+def _owners(site: str, run: Kubectl) -> list[Object]:
+    """Return the owner references with which Kubernetes deletes an object together with the site."""
+    found = find(run, "federatedsite", site)
+    if found is None:
+        raise ClusterError(_unknown(site))
+    if found.get("spec", {}).get("revoked"):
+        raise ClusterError(f"{site} is revoked; to readmit it, run: fedward invite {site} --readmit")
+    return [FEDERATED_SITE.owner_reference(site, found["metadata"]["uid"])]
+
+
+def _account(site: str, name: str, owners: list[Object]) -> Object:
+    metadata = {"namespace": naming.site_namespace(site), "name": name, "ownerReferences": owners}
+    return SERVICE_ACCOUNT.manifest(metadata, automountServiceAccountToken=False)
+
+
+def jobs_of(site: str, run: Kubectl = kubectl) -> list[str]:
+    """Return the jobs that a site takes part in, as namespace/name; also after its FederatedSite was deleted.
+
+    Raises:
+        ClusterError: there is no such site, and nothing is left of one.
+    """
+    if find(run, "federatedsite", site) is None and find(run, "namespace", naming.site_namespace(site)) is None:
+        raise ClusterError(_unknown(site))
     found = listed(run, "sitejobs.fedward.io", *within(naming.site_namespace(site)))
     return sorted(f"{each['spec']['job']['namespace']}/{each['spec']['job']['name']}" for each in found)
 
 
-def revoke(site: str, run: Kubectl = kubectl) -> None:
-    """Revoke a site; the hub's operator deletes its accounts and dismisses it from running jobs."""
-    run(["patch", "federatedsite", site, "--type=merge", "-p", '{"spec":{"revoked":true}}'])
+def revoke(site: str, run: Kubectl = kubectl) -> bool:
+    """Revoke a site and end its tokens; the hub's operator dismisses it from running jobs.
+
+    Return False if its FederatedSite had been deleted. What is left of its rights is then deleted too.
+    """
+    exists = find(run, "federatedsite", site) is not None
+    if exists:
+        _set_revoked(site, True, run)
+        with suppress(ForbiddenError):  # the operator does the same
+            _end_membership(site, run)
+    else:
+        _end_membership(site, run)
+        _, *roles = rights(site)
+        run(["delete", "--ignore-not-found", "-f", "-"], yaml.safe_dump_all(roles))
+    return exists
+
+
+def _set_revoked(site: str, revoked: bool, run: Kubectl) -> None:
+    run(["patch", "federatedsite", site, "--type=merge", "-p", json.dumps({"spec": {"revoked": revoked}})])
+
+
+def _end_membership(site: str, run: Kubectl) -> None:
+    """Delete a site's accounts and its open request. The operator may be down, so this is not left to it."""
+    accounts = [f"serviceaccount/{name}" for name in naming.ACCOUNTS]
+    others = [f"secret/{STANDBY}", f"certificatesigningrequest/{naming.certificate_request(site)}"]
+    run(["delete", *accounts, *others, "--ignore-not-found", *within(naming.site_namespace(site))])
+
+
+def _unknown(site: str) -> str:
+    return f"there is no site {site}; kubectl get fsite lists them"

@@ -136,11 +136,23 @@ def invite(
     yes: Annotated[
         bool, typer.Option("--yes", "-y", help="Also if that excludes a site until it is approved again.")
     ] = False,
+    readmit: Annotated[
+        bool, typer.Option("--readmit", help="End the site's key and token for good, and lift a revocation.")
+    ] = False,
+    rights_only: Annotated[
+        bool, typer.Option("--rights-only", help="Only update the rights of a site that an earlier release invited.")
+    ] = False,
 ) -> None:
     """Invite a hospital; prints the values file for its chart, which contains a one-time token."""
-    from fedward_cli.cluster.sites import invite
+    from fedward_cli.cluster.sites import grant_rights, invite
 
-    invitation = invite(site, namespace, expires, display_name, approval, end_membership=yes)
+    if rights_only:
+        if readmit or display_name or approval:
+            raise InputError("--rights-only: changes nothing else; leave out --readmit, --display-name and --approval")
+        warning = grant_rights(site)
+        typer.echo(f"warning: {warning}" if warning else f"The rights of {site} are up to date.", err=True)
+        return
+    invitation = invite(site, namespace, expires, display_name, approval, end_membership=yes, readmit=readmit)
     typer.echo(invitation.values(), nl=False)
     notes = [
         f"{site} is invited until {invitation.expires}. Send the file over a secure channel. The hospital installs:",
@@ -165,8 +177,8 @@ def revoke_site(
     if jobs:
         typer.echo("A running job fails if its quorum needs this site. By default, it needs every site.", err=True)
     confirm(f"Revoke {name}?", yes, output)
-    revoke(name)
-    _print(output, f"{name} is revoked.", {"site": name, "revoked": True, "jobs": jobs})
+    text = f"{name} is revoked." if revoke(name) else f"{name} is revoked: it had been deleted, and has no rights left."
+    _print(output, text, {"site": name, "revoked": True, "jobs": jobs})
 
 
 def doctor(

@@ -1,15 +1,13 @@
-"""The first release's commands for clusters: `sites`, `logs`, `describe`, `backup`, `authority`."""
+"""The first release's commands for clusters: `sites`, `logs`, `describe`, `backup`."""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
 
-from fedward_cli.commands.admin import HubNamespace, Yes, confirm
+from fedward_cli.commands.admin import HubNamespace
 from fedward_cli.deprecated.output import Format, Output, show, show_next
-from fedward_cli.errors import FAILED
 
 # Everything else is imported where it is used, so that `fedward --help` is fast.
 
@@ -18,10 +16,6 @@ def register(app: typer.Typer) -> None:
     """Add the commands that take no run folder."""
     app.command(hidden=True)(sites)
     app.command(hidden=True)(backup)
-    authority = typer.Typer(no_args_is_help=True, help="Show or replace the federation's certificate authority.")
-    authority.command("show")(show_authority)
-    authority.command()(rotate)
-    app.add_typer(authority, name="authority", hidden=True)
 
 
 def sites(
@@ -66,31 +60,3 @@ def backup(namespace: HubNamespace = "fedward") -> None:
 
     typer.echo(manifests(namespace), nl=False)
     typer.echo("This contains the key of the federation's authority; keep it secret.", err=True)
-
-
-def show_authority(namespace: HubNamespace = "fedward", output: Output = Format.TEXT) -> None:
-    """Show the trusted authorities, and the sites that do not have them yet."""
-    from fedward_cli.deprecated.authority import Rotation
-
-    show(Format.YAML if output is Format.TEXT else output, Rotation(namespace, datetime.now(UTC)).document())
-
-
-def rotate(
-    namespace: HubNamespace = "fedward",
-    anyway: Annotated[bool, typer.Option("--anyway", help="Do not wait for the last step to reach all sites.")] = False,
-    yes: Yes = False,
-    output: Output = Format.TEXT,
-) -> None:
-    """Take the next of three steps: trust a new authority, sign with it, remove the old one."""
-    from fedward_cli.deprecated.authority import Rotation
-
-    rotation = Rotation(namespace, datetime.now(UTC))
-    if rotation.obstacle and not anyway:
-        typer.echo(f"error: {rotation.obstacle}", err=True)
-        raise typer.Exit(FAILED)
-    confirm(f"Next: {rotation.step}. Continue?", yes, output)
-    rotation.take_step()
-    if output is Format.TEXT:
-        typer.echo(f"Done: {rotation.step}.")
-    else:
-        show(output, {"federation": rotation.federation, "done": rotation.step})

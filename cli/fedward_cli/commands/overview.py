@@ -30,6 +30,7 @@ _SUMMARIES = {
     "For the hub": {
         "invite": "Invite a hospital.",
         "revoke": "Exclude a hospital.",
+        "authority": "Replace the certificate authority (CA).",
         "dump": "Back up the hub, including the key of its CA.",
     },
     "For hospitals and the hub": {"doctor": "Find out what is wrong with an installation."},

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import yaml
 
+from fedward_cli.cluster.authority import find_authority
 from fedward_cli.cluster.kubectl import JOBS, Object, find, kubectl
 from fedward_cli.cluster.sites import rights
-from fedward_cli.deprecated.authority import find_authority
 from fedward_operator.conditions import find_outcome
 
 _HEADER = """\

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import grpc
 
@@ -12,6 +12,7 @@ from fedward_operator.kube.client import UnavailableError
 from fedward_operator.kube.informer import Key
 from fedward_protocol import rpc
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.members import Members
 from fedward_protocol.pki import Credentials, aggregator_name
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -38,6 +39,7 @@ class Aggregators:
         self._changed = changed
         self._streams: dict[Key, tuple[tuple[str, int], asyncio.Task[None]]] = {}
         self._progress: dict[Key, tuple[tuple[str, int], pb.JobStatus]] = {}
+        self._members: dict[Key, Mapping[str, int]] = {}
 
     def progress(self, key: Key, uid: str, attempt: int) -> pb.JobStatus | None:
         found = self._progress.get(key)
@@ -50,21 +52,31 @@ class Aggregators:
             self.disconnect(key)
             self._streams[key] = (uid, attempt), asyncio.create_task(self._observe(key, uid, attempt))
 
-    async def dismiss(self, key: Key, uid: str, sites: frozenset[str]) -> None:
-        """Have the aggregator dismiss revoked sites.
+    def has_members(self, key: Key, since: Mapping[str, int]) -> bool:
+        """Return whether the aggregator that is observed has confirmed these members."""
+        return self._members.get(key) == since
+
+    async def dismiss(self, key: Key, uid: str, sites: frozenset[str], members: Members | None = None) -> None:
+        """Have the aggregator dismiss revoked sites, and refuse the certificates that `members` does not accept.
 
         Raises:
             UnavailableError: it did not answer.
         """
         request = pb.DismissRequest(job=pb.JobRef(uid=uid), sites=sorted(sites))
+        if members is not None:
+            request.members.CopyFrom(members.message())
         try:
             async with self._channel(key) as channel:
                 await FederationStub(channel).Dismiss(request, timeout=_CALL_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             raise UnavailableError(f"cannot dismiss revoked sites: {error.code().name}: {error.details()}") from error
-        _log.info("revoked sites dismissed", extra={"job": "/".join(key), "sites": sorted(sites)})
+        if members is not None:
+            self._members[key] = members.since
+        if sites:
+            _log.info("revoked sites dismissed", extra={"job": "/".join(key), "sites": sorted(sites)})
 
     def disconnect(self, key: Key) -> None:
+        self._members.pop(key, None)
         if key in self._streams:
             self._streams.pop(key)[1].cancel()
 

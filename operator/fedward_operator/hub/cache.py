@@ -32,10 +32,11 @@ from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
 from fedward_operator.kube.informer import Cache, Key, key_of
 from fedward_operator.kube.kinds import Kind
-from fedward_operator.naming import HEARTBEAT, LABEL_COMPONENT, LABEL_SIDE, LABEL_UID, SIGNER
+from fedward_operator.naming import HEARTBEAT, LABEL_COMPONENT, LABEL_SIDE, LABEL_UID, MEMBER, SIGNER
 
 __all__ = [
     "AGGREGATOR",
+    "AccountView",
     "ChildView",
     "FederatedJobView",
     "HEARTBEAT_TIMEOUT",
@@ -125,6 +126,26 @@ class SiteView:
 
 
 @dataclass(frozen=True, slots=True)
+class AccountView:
+    """The ServiceAccount of a site that has joined.
+
+    Attributes:
+        joined: in Unix seconds; the site's earlier certificates are invalid.
+        owner: the uid of its FederatedSite; empty until the operator has set it.
+        is_of_a_chart: it is a site operator's own account, which has the same name, in a cluster with both roles.
+    """
+
+    uid: str
+    joined: int
+    owner: str
+    is_of_a_chart: bool
+
+    def may_belong_to(self, site: SiteView) -> bool:
+        """Return False if the account is left over from a deleted site of the same name."""
+        return self.owner in ("", site.uid)
+
+
+@dataclass(frozen=True, slots=True)
 class SigningRequest:
     """A CertificateSigningRequest; `settled` if it was denied, has failed or holds its certificate."""
 
@@ -203,8 +224,17 @@ def view_site(item: Mapping[str, Any]) -> SiteView:
         labels=metadata.get("labels") or {},
         status=item.get("status") or {},
         approval=spec.get("approval", "automatic"),
-        revoked=spec.get("revoked", False),
+        revoked=spec.get("revoked", False) or "deletionTimestamp" in metadata,
     )
+
+
+def _view_account(item: Mapping[str, Any]) -> AccountView:
+    metadata = item["metadata"]
+    # Release 0.5 wrote no annotation. The API server's clock may be ahead of the one that dated the certificate.
+    created = datetime.fromisoformat(metadata["creationTimestamp"]) - _MAX_CLOCK_ERROR
+    joined = conditions.read_time((metadata.get("annotations") or {}).get(naming.JOINED)) or created
+    is_of_a_chart = LABEL_COMPONENT in (metadata.get("labels") or {})
+    return AccountView(metadata["uid"], int(joined.timestamp()), pods.controller_of(metadata), is_of_a_chart)
 
 
 def view_signing_request(item: Mapping[str, Any]) -> SigningRequest:
@@ -282,7 +312,7 @@ def _view_plan(item: Mapping[str, Any]) -> ChildView:
 
 
 def view_secret(item: Mapping[str, Any]) -> ChildView:
-    """Reduce a certificate's Secret to when it is renewed and the CA that signed it."""
+    """Reduce a certificate's Secret to when it is renewed, and to the CAs and members that it was written for."""
     annotations = item["metadata"].get("annotations") or {}
     return view_child(item, (annotations.get(naming.RENEW_AFTER, ""), annotations.get(naming.AUTHORITY, "")))
 
@@ -336,6 +366,7 @@ class HubCaches:
             lambda item: view_heartbeat(item, now(), is_first=self.heartbeats.get(key_of(item)) is None),
             lambda key, _: queue_site(key[0].removeprefix("fedward-site-")),
         )
+        self.accounts = Cache(_view_account, lambda key, _: queue_site(key[0].removeprefix("fedward-site-")))
         self.site_jobs: Cache[HubSiteJobView] = Cache(view_site_job, of_job, job_of)
         self.plans: Cache[ChildView] = Cache(_view_plan, of_job)
         self.claims: Cache[ChildView] = Cache(view_child, of_job)
@@ -356,6 +387,7 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
         kinds.LEASE,
         {"labelSelector": f"{LABEL_COMPONENT}=site", "fieldSelector": f"metadata.name={HEARTBEAT}"},
     ),
+    "accounts": (kinds.SERVICE_ACCOUNT, {"fieldSelector": f"metadata.name={MEMBER}"}),
     "site_jobs": (kinds.SITE_JOB, {"labelSelector": f"{LABEL_SIDE}=hub"}),
     "plans": (kinds.CONFIG_MAP, {"labelSelector": LABEL_UID}),
     "claims": (kinds.CLAIM, {"labelSelector": LABEL_UID}),
@@ -370,7 +402,7 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
 }
 """Kind and selector for each cache that an informer fills; Kopf fills `jobs` and `sites`."""
 
-OF_SITES = ("heartbeats", "site_jobs", "requests")
+OF_SITES = ("heartbeats", "accounts", "site_jobs", "requests")
 """The caches that are filled from the whole cluster. The others hold objects of the research namespaces."""
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import hashlib
+import json
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
@@ -17,7 +19,7 @@ from fedward_operator.hub.cache import HubCaches, SigningRequest, SiteView, view
 from fedward_operator.hub.children import Manifest, Owner, child_manifest
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, Object, UnavailableError
-from fedward_protocol import pki
+from fedward_protocol import members, pki
 from fedward_protocol.pki import (
     Authority,
     CertificateRequest,
@@ -89,6 +91,8 @@ class HubAuthority:
             if not (error.is_gone and self._create):
                 raise
             found = await self._client.create(kinds.SECRET, self._manifest())
+            if self._authority is not None:
+                _log.warning("the certificate authority's Secret was deleted, so a new authority replaces it")
         files = {name: base64.b64decode(content) for name, content in (found.get("data") or {}).items()}
         authority = read_authority(self.federation, files)
         if self._authority is None or authority.trusted_pem != self._authority.trusted_pem:
@@ -99,8 +103,8 @@ class HubAuthority:
             self._changed()
 
     def _manifest(self) -> Object:
-        """Return the manifest of the CA's Secret: with the loaded CA, or with a new one if none is loaded."""
-        authority = self._authority or Authority.create(self.federation, self._now())
+        """Return the Secret of a new CA. Never the loaded one: its Secret may have been deleted because of a leak."""
+        authority = Authority.create(self.federation, self._now())
         files = {"tls.crt": authority.ca_pem, "tls.key": authority.key_pem, "ca.crt": authority.trusted_pem}
         data = {name: base64.b64encode(content).decode() for name, content in files.items()}
         metadata = {"namespace": self._namespace, "name": self._secret}
@@ -109,28 +113,37 @@ class HubAuthority:
     def operator_credentials(self) -> Credentials:
         return self.current.issue(Identity(self.federation, "hub"), [], self._now(), _LIFETIME)
 
-    def aggregator_secret(self, owner: Owner) -> Manifest:
+    def aggregator_secret(self, owner: Owner, since: Mapping[str, int] | None = None) -> Manifest:
+        """Return the Secret with an aggregator's certificate and, given `since`, with its job's members."""
         now = self._now()
         name = aggregator_name(owner.name, owner.namespace, self.federation)
         names = [name, f"{naming.aggregator(owner.name)}.{owner.namespace}.svc"]
         issued = self.current.issue(Identity(self.federation, "job", owner.uid), names, now, _LIFETIME)
         files = {"tls.crt": issued.cert_pem, "tls.key": issued.key_pem, "ca.crt": issued.ca_pem}
+        if since is not None:
+            files[members.FILE] = members.Members(at=now.timestamp(), since=dict(since)).model_dump_json().encode()
         data = {file: base64.b64encode(content).decode() for file, content in files.items()}
         name = naming.aggregator_tls(owner.name)
         manifest = child_manifest(kinds.SECRET, owner, name, type="kubernetes.io/tls", data=data)
         manifest["metadata"]["annotations"] = {
             naming.RENEW_AFTER: show_time(now + _RENEW_AFTER),
-            naming.AUTHORITY: self.fingerprint,
+            naming.AUTHORITY: self._basis(since),
         }
         return manifest
 
-    def is_current(self, annotations: tuple[str, str]) -> bool:
+    def is_current(self, annotations: tuple[str, str], since: Mapping[str, int] | None = None) -> bool:
         """Return whether a certificate is not yet due for renewal, and was issued under the CAs that are trusted now.
 
-        `annotations` are the renewal time and the fingerprint of the CAs, as stored on the certificate's Secret.
+        `annotations` are the renewal time and the fingerprint of the CAs, as stored on the certificate's Secret. With
+        `since`, the Secret must also have these members.
         """
         renew_after, authority = annotations
-        return renew_after > show_time(self._now()) and authority == self.fingerprint
+        return renew_after > show_time(self._now()) and authority == self._basis(since)
+
+    def _basis(self, since: Mapping[str, int] | None) -> str:
+        if since is None:
+            return self.fingerprint
+        return f"{self.fingerprint}-{hashlib.sha256(json.dumps(since, sort_keys=True).encode()).hexdigest()[:16]}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,21 +210,29 @@ class SigningReconciler:
         site, _ = naming.speaker(request.user) or ("", "")
         # Not from the cache, because a signature cannot be taken back.
         found = await self._client.find(kinds.FEDERATED_SITE, None, site) if site else None
-        verdict = judge(request, view_site(found) if found else None, self._authority.federation)
+        view = view_site(found) if found else None
+        verdict = judge(request, view, self._authority.federation)
         if isinstance(verdict, Deny):
             _log.warning("certificate denied", extra={"request": name, "reason": verdict.message})
             await self._set_condition(request, "Denied", reasons.NOT_ENTITLED, verdict.message)
-        elif isinstance(verdict, Sign):
-            await self._sign(request, site, verdict)
+        elif isinstance(verdict, Sign) and view is not None:
+            await self._sign(request, view, verdict)
 
-    async def _sign(self, request: SigningRequest, site: str, verdict: Sign) -> None:
+    async def _sign(self, request: SigningRequest, view: SiteView, verdict: Sign) -> None:
+        site = view.name
         if not request.approved:
             await self._set_condition(request, "Approved", reasons.INVITED, f"{site} is invited to the federation")
         if verdict.joins:
             # The site's permissions are bound to this account. Renewals never create it again after a revocation.
-            metadata = {"namespace": naming.site_namespace(site), "name": naming.MEMBER}
+            metadata = {
+                "namespace": naming.site_namespace(site),
+                "name": naming.MEMBER,
+                "annotations": {naming.JOINED: show_time(self._now())},
+                "ownerReferences": [kinds.FEDERATED_SITE.owner_reference(site, view.uid)],
+            }
             account = kinds.SERVICE_ACCOUNT.manifest(metadata, automountServiceAccountToken=False)
-            await self._client.apply(kinds.SERVICE_ACCOUNT, account)
+            # Not applied: a repeated reconciliation would date the account after the certificate that the site has.
+            await self._client.create_if_missing(kinds.SERVICE_ACCOUNT, account)
         authority, asked = self._authority.current, verdict.request
         certificate = authority.certify(asked.key, asked.identity, asked.dns_names, self._now(), self._lifetime)
         # The trusted CAs follow the certificate, so that the site learns of a new one when it renews.

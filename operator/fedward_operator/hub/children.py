@@ -11,7 +11,7 @@ from fedward_operator.kube.informer import Key
 from fedward_operator.kube.kinds import Kind
 
 PORT = 8443
-AGGREGATOR = "aggregator"
+AGGREGATOR = naming.AGGREGATOR
 TRACKER = "tracker"
 """The values of the component label on a job's pods: its aggregator, and the tracker that logs it to MLflow."""
 

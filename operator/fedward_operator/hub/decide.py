@@ -20,6 +20,7 @@ from fedward_operator.hub.status import (
 from fedward_operator.pods import JobView, Problem, diagnose, find_stranded
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.reasons import Reason
+from fedward_protocol.rpc import FINAL_STATES
 
 __all__ = [
     "Decision",
@@ -61,7 +62,7 @@ def decide(seen: Observed) -> Decision:
         since = conditions.read_time((find(before, "Admitted") or {}).get("lastTransitionTime")) or seen.now
         again_s = min(max((seen.now - since).total_seconds(), 1.0), _MAX_RETRY_PLAN_S)
         return Decision(Stage.UNPLANNED, attempt, seen.unplanned, again_s=again_s)
-    repeats = False
+    repeats = _has_readmitted_site(seen)
     if seen.aggregator is not None and (seen.aggregator.complete or seen.aggregator.failed):
         ended = _ended(seen, seen.aggregator)
         reason = ended.why.reason if ended.why else None
@@ -74,6 +75,14 @@ def decide(seen: Observed) -> Decision:
         return Decision(Stage.SUSPENDED, attempt, why)
     reached = _attempt_reached(seen, attempt)
     return _run(seen, reached, resumes=repeats or reached > attempt or conditions.holds(before, "Suspended"))
+
+
+def _has_readmitted_site(seen: Observed) -> bool:
+    """Return whether a site that this attempt dismissed has joined again. Only a new attempt restarts its trainer."""
+    if seen.aggregator is None or seen.progress is None or seen.progress.state in FINAL_STATES:
+        return False
+    created = conditions.read_time(seen.aggregator.created) or seen.now
+    return any(seen.members.get(site, 0) >= created.timestamp() for site in seen.dismissed)
 
 
 def _is_restored(seen: Observed) -> bool:

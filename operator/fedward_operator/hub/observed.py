@@ -15,6 +15,7 @@ from fedward_operator.conditions import find
 from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubSiteJobView
 from fedward_operator.pods import JobView, PodView, Problem
+from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 
 Status = dict[str, Any]
@@ -75,6 +76,7 @@ class Observed:
         progress: the job's status as the aggregator reports it.
         refused: why the operator's last write to the API server failed.
         new_notes: the automatic choices and the warnings of a new plan, until they are in the job's status.
+        members: the sites in the plan that are members of the federation, and when they joined, in Unix seconds.
     """
 
     spec: FederatedJobSpec
@@ -93,6 +95,13 @@ class Observed:
     refused: Problem | None = None
     tracker: Tracker = Tracker()
     new_notes: PlanNotes | None = None
+    members: Mapping[str, int] = field(default_factory=dict)
+
+    @property
+    def dismissed(self) -> frozenset[str]:
+        """The sites that the aggregator has removed from the job."""
+        reported = self.progress.sites if self.progress else ()
+        return frozenset(site.name for site in reported if site.reason == Reason.SITE_REVOKED)
 
     @property
     def notes(self) -> PlanNotes:

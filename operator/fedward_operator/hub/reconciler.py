@@ -24,6 +24,7 @@ from fedward_operator.hub.cache import HubCaches, HubSiteJobView, network_policy
 from fedward_operator.hub.certificates import HubAuthority
 from fedward_operator.hub.children import Manifest, Owner, owner_labels
 from fedward_operator.hub.decide import START_OVER, decide
+from fedward_operator.hub.members import members_of, revoked_of
 from fedward_operator.hub.namespaces import ResearchNamespaces, forbidden
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage
 from fedward_operator.hub.planner import Planner, PlanReference, recorded_plan
@@ -35,8 +36,8 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem, explain_refusal
+from fedward_protocol.members import Members
 from fedward_protocol.plan import Plan
-from fedward_protocol.reasons import Reason
 
 _log = logging.getLogger(__name__)
 
@@ -194,7 +195,8 @@ class HubReconciler:
             sites=planned,
             unplanned=plan if isinstance(plan, Problem) else None,
             connected={name: site.is_connected(heartbeats[name], now) for name, site in sites.items()},
-            revoked=frozenset(name for name in planned or () if name in sites and sites[name].revoked),
+            revoked=revoked_of(caches, planned or (), is_restored=owner.restored_uid is not None),
+            members=members_of(caches, planned or ()),
             site_jobs={each.site: each for each in caches.site_jobs.of(owner.key) if each.owner == owner.uid},
             aggregator=aggregator,
             pods=[pod for pod in caches.pods.of(owner.key) if pod.owner == owner.uid and pod.attempt == attempt],
@@ -280,11 +282,21 @@ class HubReconciler:
         found = own(caches.services, owner, name)
         if found is None or found.content != service_content(service["spec"]):
             writes.append(apply(kinds.SERVICE, service, force=found is not None))
-        secret = own(caches.secrets, owner, naming.aggregator_tls(owner.name))
-        if secret is None or not self._authority.is_current(secret.content):
-            writes.append(apply(kinds.SECRET, self._authority.aggregator_secret(owner), force=secret is not None))
-        writes.append(self._run_aggregator(owner, spec, attempt, has_model=has_model))
-        await _all(writes)
+
+        async def start() -> None:
+            # In this order, so that an aggregator never starts with the members of an earlier attempt.
+            await self._keep_secret(owner, plan)
+            await self._run_aggregator(owner, spec, attempt, has_model=has_model)
+
+        await _all([*writes, start()])
+
+    async def _keep_secret(self, owner: Owner, plan: PlanReference) -> None:
+        """Write the aggregator's certificate and the job's members if either is outdated."""
+        members = members_of(self._caches, plan.sites)
+        found = own(self._caches.secrets, owner, naming.aggregator_tls(owner.name))
+        if found is None or not self._authority.is_current(found.content, members):
+            secret = self._authority.aggregator_secret(owner, members)
+            await self._client.apply(kinds.SECRET, secret, force=found is not None)
 
     async def _run_aggregator(self, owner: Owner, spec: FederatedJobSpec, attempt: int, *, has_model: bool) -> None:
         """Apply the aggregator's NetworkPolicy, and then create its Kubernetes Job unless this attempt has one.
@@ -377,15 +389,17 @@ class HubReconciler:
         await self._client.patch(kinds.CLAIM, owner.namespace, name, changes)
 
     async def _connect(self, owner: Owner, seen: Observed, decision: Decision) -> None:
-        """Follow the aggregator's progress while the job runs, and tell it to exclude the sites that were revoked."""
+        """Follow the aggregator's progress while the job runs, and send it the revoked sites and the members."""
         if decision.stage is not Stage.RUNNING:
             self._aggregators.disconnect(owner.key)
         elif any(pod.ready for pod in seen.pods):
             self._aggregators.observe(owner.key, owner.uid, decision.attempt)
-            reported = seen.progress.sites if seen.progress else ()
-            dismissed = {site.name for site in reported if site.reason == Reason.SITE_REVOKED}
-            if sites := seen.revoked - dismissed:
-                await self._aggregators.dismiss(owner.key, owner.uid, sites)
+            sites = seen.revoked - seen.dismissed
+            # After a readmission, the old aggregator must keep showing the dismissal until the new one runs.
+            is_current = seen.progress is not None and seen.progress.attempt == decision.attempt
+            if sites or (is_current and not self._aggregators.has_members(owner.key, seen.members)):
+                members = Members(at=seen.now.timestamp(), since=dict(seen.members))
+                await self._aggregators.dismiss(owner.key, owner.uid, sites, members)
 
     async def _remove_finalizer(self, metadata: Manifest) -> None:
         finalizers = metadata.get("finalizers", ())

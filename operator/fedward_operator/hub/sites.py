@@ -1,4 +1,4 @@
-"""Reconcile FederatedSites: their status shows whether a site is connected and what it offers."""
+"""Reconcile FederatedSites: show whether a site is connected and what it offers, and end a removed site's access."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from typing import Any
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.conditions import Finding
-from fedward_operator.hub.cache import HEARTBEAT_TIMEOUT, Heartbeat, HubCaches, SiteView
+from fedward_operator.hub.cache import HEARTBEAT_TIMEOUT, Heartbeat, HubCaches, SiteView, view_site
 from fedward_operator.hub.certificates import HubAuthority
+from fedward_operator.hub.members import account_of
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 
@@ -49,27 +50,34 @@ class FederatedSiteReconciler:
         availability_changed: Callable[[], None],
         now: Callable[[], datetime],
     ) -> None:
-        """`availability_changed` is called when a site's connection, revocation or statistics change."""
+        """`availability_changed` is called when a site's connection, membership or statistics change."""
         self._client, self._caches, self._authority, self._now = client, caches, authority, now
         self._availability_changed = availability_changed
-        self._available: dict[str, tuple[bool, bool, str]] = {}
+        self._available: dict[str, tuple[object, ...]] = {}
 
     async def reconcile(self, name: str) -> float | None:
         site, now = self._caches.sites.get(("", name)), self._now()
+        account = account_of(self._caches, name)
         if site is None:
-            if self._available.pop(name, None) is not None:
+            is_deleted = self._available.pop(name, None) is not None
+            if is_deleted:
                 self._availability_changed()
+            if is_deleted or account is not None:
+                await self._end_access(name)
             return None
         heartbeat = self._caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT))
         is_connected = site.is_connected(heartbeat, now)
-        available = is_connected, site.revoked, heartbeat.statistics if heartbeat else ""
+        available = is_connected, site.revoked, account, heartbeat.statistics if heartbeat else ""
         if self._available.get(name) != available:
             self._available[name] = available
             self._availability_changed()
         if site.revoked:
-            # Tokens end with their account, so the site loses access at once.
-            for account in (naming.MEMBER, naming.INVITATION):
-                await self._client.delete(kinds.SERVICE_ACCOUNT, naming.site_namespace(name), account)
+            await self._end_access(name)
+        elif account is not None and not account.owner:
+            # Kubernetes then deletes the account with its site, even while this operator is down.
+            owners = [kinds.FEDERATED_SITE.owner_reference(name, site.uid)]
+            changes = {"metadata": {"uid": account.uid, "ownerReferences": owners}}
+            await self._client.patch(kinds.SERVICE_ACCOUNT, naming.site_namespace(name), naming.MEMBER, changes)
         status = site_status(site, heartbeat, now)
         if status != site.status:
             await self._client.apply_status(kinds.FEDERATED_SITE, {"name": site.name, "uid": site.uid}, status)
@@ -81,3 +89,11 @@ class FederatedSiteReconciler:
             metadata = {"namespace": naming.site_namespace(name), "name": naming.HEARTBEAT, "annotations": annotations}
             await self._client.apply(kinds.LEASE, kinds.LEASE.manifest(metadata))
         return (heartbeat.renewed_at + HEARTBEAT_TIMEOUT - now).total_seconds() + 0.1
+
+    async def _end_access(self, name: str) -> None:
+        """Delete the accounts of a revoked or deleted site. Their tokens end with them."""
+        # Not from the cache, because the site may just have been invited again.
+        found = await self._client.find(kinds.FEDERATED_SITE, None, name)
+        if found is None or view_site(found).revoked:
+            for account in naming.ACCOUNTS:
+                await self._client.delete(kinds.SERVICE_ACCOUNT, naming.site_namespace(name), account)

@@ -7,10 +7,12 @@ import base64
 import contextlib
 import json
 import logging
+import math
 import os
 import re
+import time
 from collections.abc import Callable, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from importlib.metadata import version
 from typing import Any
 
@@ -26,7 +28,7 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, CountCall, UnavailableError
 from fedward_operator.naming import INVITATION, MEMBER, SIGNER, certificate_request
 from fedward_operator.site.cache import SiteSettings
-from fedward_operator.site.tokens import Validity, read_token
+from fedward_operator.site.tokens import OUTAGE, Validity, read_token
 from fedward_protocol import pki
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, key_id
 from fedward_protocol.pki import Identity, ca_fingerprint, gateway_name
@@ -44,8 +46,9 @@ TOKEN, REQUEST, CERTIFICATE, SIGNING_KEY = (
 
 RETRY_S = 2.0
 HEARTBEAT_S, _HEARTBEAT_TIMEOUT_S = 5.0, 15
-_TOKEN_S = 7 * 24 * 3600
+_TOKEN_S = 30 * 24 * 3600
 """Requested lifetime of the token; an API server may give less."""
+_STANDBY_FILE = "standby"
 
 _CERTIFICATES = re.compile(rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\n?", re.DOTALL)
 
@@ -151,7 +154,7 @@ class Membership:
         self.joined, self._renew_now = asyncio.Event(), asyncio.Event()
         self.condition = Finding("Connected", None, reasons.PENDING)
         self.certificate_expires: datetime | None = None
-        self._token = self._trusted = self._announced = ""
+        self._standby = self._trusted = self._announced = ""
         self._token_warning = ""
 
     def _client(self, token: str) -> Client:
@@ -204,46 +207,96 @@ class Membership:
             NotAdmittedError: there is no valid token and no invitation, or the hub denies the request.
             ValueError: a stored token or certificate is invalid.
         """
-        token = (await self._secrets.read(TOKEN)).get("token", b"").decode()
+        stored = await self._secrets.read(TOKEN)
+        token, self._standby = (stored.get(name, b"").decode() for name in ("token", _STANDBY_FILE))
         invitation = self._invitation()
         if token and self._is_usable(token):
             try:
-                return await self._renew_with(token, is_member=True)
+                return await self._renew_as_member(token)
             except ApiError as error:
                 # After a reinstallation of the hub, the old token is invalid but there may be a new invitation.
-                if error.code != 401 or not invitation:
+                if error.code != 401 or not (invitation or self._standby):
                     raise
+        if token := await self._resume():
+            return await self._renew_as_member(token)
         if not invitation:
             raise NotAdmittedError(
                 reasons.TOKEN_REFUSED, "the site has no valid token; ask the hub for a new invitation"
             )
-        return await self._renew_with(invitation, is_member=False)
+        self._standby = ""
+        async with self._client(invitation) as hub:
+            await self._renew_certificate(hub)
+            token = await self._renew_token(hub)
+        return await self._renew_as_member(token)
 
     def _is_usable(self, token: str) -> bool:
         validity, _, namespace = read_token(token)
         # Another namespace belongs to the site's earlier name.
         return self._now() < validity.ends and namespace == self._namespace
 
-    async def _renew_with(self, token: str, *, is_member: bool) -> float:
-        async with self._client(token) as hub:
-            files = await self._secrets.read(CERTIFICATE)
-            self._trusted = ca_fingerprint(files.get("ca.crt", b""))
-            is_due = "tls.crt" not in files or self._now() >= read_validity(files["tls.crt"]).renewal
-            if not is_member or is_due or self._is_outdated():
-                files = await self._renew_certificate(hub)
-            if not is_member or self._now() >= read_token(token)[0].renewal:
-                token = await hub.token(self._namespace, MEMBER, _TOKEN_S)
-                await self._secrets.write(TOKEN, {"token": token.encode()})
+    async def _resume(self) -> str:
+        """Return a new token after a long outage; empty if the site has no standby token, or is no member any more."""
+        if not self._standby:
+            return ""
+        try:
+            async with self._client(self._standby) as hub:
+                return await self._renew_token(hub)
+        except ApiError as error:
+            if error.code not in (401, 403, 404):
+                raise
+            return ""
+
+    async def _renew_as_member(self, token: str) -> float:
+        """Renew the token first: the certificate needs the hub's operator, and can be renewed after its expiry."""
+        files = await self._secrets.read(CERTIFICATE)
+        self._trusted = ca_fingerprint(files.get("ca.crt", b""))
+        if "tls.crt" in files:
+            self.certificate_expires = read_validity(files["tls.crt"]).ends
+        self._use(token)
+        if self._now() >= read_token(token)[0].renewal:
+            token = await self._renew_token(self.hub)
+            self._use(token)
+        await self._end_invitation()
+        await self._keep_standby(token)
+        token_s = max((read_token(token)[0].renewal - self._now()).total_seconds(), RETRY_S)
+        if "tls.crt" not in files or self._now() >= read_validity(files["tls.crt"]).renewal or self._is_outdated():
+            try:
+                files = await self._renew_certificate(self.hub, token_s)
+            except TimeoutError:
+                return 0.0  # the request stays, and is awaited again once the token is renewed
         certificate = read_validity(files["tls.crt"])
         self.certificate_expires = certificate.ends
-        if token != self._token:
-            self._token = token
-            self._token_warning = _warn_if_shortened(read_token(token)[0])
-            self.hub.configuration.api_key["BearerToken"] = f"Bearer {token}"
-            self.joined.set()
-        await self._end_invitation()
         left = min(certificate.renewal, read_token(token)[0].renewal) - self._now()
         return max(left.total_seconds(), RETRY_S)
+
+    def _use(self, token: str) -> None:
+        self.hub.configuration.api_key["BearerToken"] = f"Bearer {token}"
+        self.joined.set()
+
+    async def _renew_token(self, hub: Client) -> str:
+        token = await hub.token(self._namespace, MEMBER, _TOKEN_S)
+        await self._store(token)
+        return token
+
+    async def _store(self, token: str) -> None:
+        standby = {_STANDBY_FILE: self._standby.encode()} if self._standby else {}
+        await self._secrets.write(TOKEN, {"token": token.encode(), **standby})
+
+    async def _keep_standby(self, token: str) -> None:
+        """Store the standby token if `token` would not outlast an outage, and otherwise keep none."""
+        validity, standby = read_token(token)[0], ""
+        is_short = validity.reserve < OUTAGE
+        if is_short:
+            try:
+                found = await self.hub.get(kinds.SECRET, self._namespace, naming.STANDBY)
+                standby = base64.b64decode((found.get("data") or {}).get("token", "")).decode()
+            except ApiError as error:
+                if error.code not in (403, 404):  # the site was invited by release 0.5 or earlier
+                    raise
+        if standby != self._standby:
+            self._standby = standby
+            await self._store(token)
+        self._token_warning = _short_token_warning(validity) if is_short and not standby else ""
 
     def _is_outdated(self) -> bool:
         return self._announced not in ("", self._trusted)
@@ -260,8 +313,8 @@ class Membership:
                 raise
             _log.warning("the invitation cannot be ended and stays valid until it expires", extra={"error": str(error)})
 
-    async def _renew_certificate(self, hub: Client) -> dict[str, bytes]:
-        """Request a certificate, and wait until the hub has signed it."""
+    async def _renew_certificate(self, hub: Client, timeout_s: float = math.inf) -> dict[str, bytes]:
+        """Request a certificate, and wait until the hub has signed it, or raise a TimeoutError."""
         settings = self._settings
         pending = await self._secrets.read(REQUEST)
         if "request" not in pending:  # else a person may be comparing its fingerprint
@@ -270,7 +323,7 @@ class Membership:
             pending = {"tls.key": key, "request": request}
             await self._secrets.write(REQUEST, pending)
             _log.info("requesting a certificate", extra={"key": pki.read_request(request).fingerprint})
-        chain = _CERTIFICATES.findall(await self._signed(hub, pending["request"]))
+        chain = _CERTIFICATES.findall(await self._signed(hub, pending["request"], timeout_s))
         if len(chain) < 2:
             raise ValueError("the hub's answer does not contain a certificate and its CA")
         trusted = b"".join(chain[1:])
@@ -283,12 +336,13 @@ class Membership:
         _log.info("the site has a new certificate")
         return files
 
-    async def _signed(self, hub: Client, request: bytes) -> bytes:
+    async def _signed(self, hub: Client, request: bytes, timeout_s: float) -> bytes:
         """Create the CertificateSigningRequest, and return its certificate once it is signed."""
         name, encoded = certificate_request(self._settings.site), base64.b64encode(request).decode()
         usages = ["digital signature", "client auth", "server auth"]
         spec = {"signerName": SIGNER, "request": encoded, "usages": usages}
         manifest = kinds.CERTIFICATE_REQUEST.manifest({"name": name}, spec=spec)
+        gives_up_at = time.monotonic() + timeout_s
         while True:
             found = await hub.find(kinds.CERTIFICATE_REQUEST, None, name)
             if found is None:
@@ -308,6 +362,8 @@ class Membership:
                 fingerprint = pki.read_request(request).fingerprint
                 text = f"the hub has to approve the certificate request with the key {fingerprint}"
                 self._report(NotAdmittedError(reasons.APPROVAL_PENDING, text))
+            if time.monotonic() >= gives_up_at:
+                raise TimeoutError
             await asyncio.sleep(RETRY_S)
 
     async def send_heartbeats(self, offer: Callable[[], dict[str, Any]], statistics: Callable[[], str] = str) -> None:
@@ -353,14 +409,11 @@ class Membership:
         return kinds.LEASE.manifest(metadata, spec=spec)
 
 
-def _warn_if_shortened(token: Validity) -> str:
-    life_s = (token.ends - token.begins).total_seconds()
-    if life_s > _TOKEN_S - 60:
-        return ""
-    outage_s = (token.ends - token.renewal).total_seconds()
+def _short_token_warning(token: Validity) -> str:
+    life_h, reserve_h = (each / timedelta(hours=1) for each in (token.ends - token.begins, token.reserve))
     return (
-        f"the hub's API server limits tokens to {life_s / 3600:.3g} hours: after {outage_s / 3600:.3g} hours without "
-        "the hub, the site may need a new invitation"
+        f"the site's token lasts {life_h:.3g} hours: after {reserve_h:.3g} hours without the hub, the site may "
+        "need a new invitation. Ask the hub's administrator to run fedward doctor"
     )
 
 

@@ -5,7 +5,10 @@ from __future__ import annotations
 import base64
 import json
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+
+OUTAGE = timedelta(days=14)
+"""A site reconnects by itself after the hub has been away for this long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +22,11 @@ class Validity:
     def renewal(self) -> datetime:
         """When to renew the token or certificate: after a seventh of its lifetime, as the hub may be away for days."""
         return self.begins + (self.ends - self.begins) / 7
+
+    @property
+    def reserve(self) -> timedelta:
+        """The longest outage that it always outlasts."""
+        return self.ends - self.renewal
 
 
 def read_token(token: str) -> tuple[Validity, str, str]:

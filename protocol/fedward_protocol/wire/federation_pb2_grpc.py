@@ -113,7 +113,7 @@ class FederationServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Dismiss(self, request, context):
-        """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable.
+        """Remove revoked sites from the job, and update its members. Only the hub may call this; the reply follows once it is durable.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -42,7 +42,7 @@ class FederationStub:
     Observe: _grpc.UnaryStreamMultiCallable[_federation_pb2.ObserveRequest, _federation_pb2.Observation]
     """The job's state and its history, for the hub and for the job's observer (spiffe://<federation>/hub, …/observer/<uid>)."""
     Dismiss: _grpc.UnaryUnaryMultiCallable[_federation_pb2.DismissRequest, _federation_pb2.DismissReply]
-    """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
+    """Remove revoked sites from the job, and update its members. Only the hub may call this; the reply follows once it is durable."""
     KeepFile: _grpc.StreamUnaryMultiCallable[_federation_pb2.OwnFilePart, _federation_pb2.KeepFileReply]
     """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
     ReadCohort: _grpc.UnaryStreamMultiCallable[_federation_pb2.ReadCohortRequest, _federation_pb2.Chunk]
@@ -64,7 +64,7 @@ class FederationAsyncStub(FederationStub):
     Observe: _aio.UnaryStreamMultiCallable[_federation_pb2.ObserveRequest, _federation_pb2.Observation]  # type: ignore[assignment]
     """The job's state and its history, for the hub and for the job's observer (spiffe://<federation>/hub, …/observer/<uid>)."""
     Dismiss: _aio.UnaryUnaryMultiCallable[_federation_pb2.DismissRequest, _federation_pb2.DismissReply]  # type: ignore[assignment]
-    """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
+    """Remove revoked sites from the job, and update its members. Only the hub may call this; the reply follows once it is durable."""
     KeepFile: _aio.StreamUnaryMultiCallable[_federation_pb2.OwnFilePart, _federation_pb2.KeepFileReply]  # type: ignore[assignment]
     """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
     ReadCohort: _aio.UnaryStreamMultiCallable[_federation_pb2.ReadCohortRequest, _federation_pb2.Chunk]  # type: ignore[assignment]
@@ -113,7 +113,7 @@ class FederationServicer(metaclass=_abc_1.ABCMeta):
         request: _federation_pb2.DismissRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_federation_pb2.DismissReply, _abc.Awaitable[_federation_pb2.DismissReply]]:
-        """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
+        """Remove revoked sites from the job, and update its members. Only the hub may call this; the reply follows once it is durable."""
 
     @_abc_1.abstractmethod
     def KeepFile(

@@ -40,6 +40,7 @@ def test_a_sites_rights_have_valid_names_and_bind_each_account_to_its_own(name):
     assert bound == {
         "fedward-invitation": [invitation],
         "fedward-site": [member],
+        "fedward-standby": [(f"fedward-site-{name}", "fedward-standby")],
         f"fedward-site-{name}": [invitation, member],
     }
 

@@ -14,9 +14,11 @@ from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 from fedward_server import events, transfers
 
 
-async def dismiss(bench, *sites, identity=None, uid=UID):
+async def dismiss(bench, *sites, identity=None, uid=UID, since=None):
     async with bench.channel(identity or Identity(FEDERATION, "hub")) as channel:
         request = pb.DismissRequest(job=pb.JobRef(uid=uid, attempt=1), sites=sites)
+        if since is not None:
+            request.members.CopyFrom(pb.Members(since=since))
         return await FederationStub(channel).Dismiss(request)
 
 
@@ -76,6 +78,24 @@ async def test_every_later_call_of_a_dismissed_site_is_refused(bench, sites, tmp
         fetching = again.stub.FetchModel(pb.FetchModelRequest(job=REF, digest=train.model.digest))
         assert await refusal_of(fetching) is Reason.SITE_REVOKED
     assert bench.job.connections.of("north").refusals == 3
+
+
+@pytest.mark.parametrize("has_joined_again", [False, True])
+async def test_a_certificate_ends_with_its_membership_but_the_site_may_retry(bench, sites, tmp_path, has_joined_again):
+    train, data, issued = await sites[1].receive("train"), update(tmp_path), int(bench.now.timestamp())
+    uploading = await begin_upload(sites[1], train, data)
+    await dismiss(bench, since={"east": issued} | ({"north": issued + 1} if has_joined_again else {}))
+    assert await refusal_of(uploading) is Reason.HUB_UNREACHABLE
+    while (message := await sites[1].stream.read()) is not grpc.aio.EOF:
+        assert not message.HasField("abort")
+    async with SiteClient(bench, "north") as again:
+        with pytest.raises(grpc.aio.AioRpcError) as attending:
+            await again.attend()
+        assert attending.value.code() is grpc.StatusCode.UNAVAILABLE
+        fetching = again.stub.FetchModel(pb.FetchModelRequest(job=REF, digest=train.model.digest))
+        assert await refusal_of(fetching) is Reason.HUB_UNREACHABLE
+    assert await sites[0].fetch(train.model)
+    assert bench.job.state.dismissed_sites == frozenset()
 
 
 async def test_a_repeated_dismissal_is_recorded_once(bench):

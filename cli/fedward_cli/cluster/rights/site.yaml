@@ -13,6 +13,7 @@ spec:
   hard: {count/leases.coordination.k8s.io: "3"}
 ---
 # The invitation can request a certificate and, once that is approved, a token for the site's own account.
+# The standby account can request only that token, after it has expired during an outage.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: fedward-invitation, namespace: fedward-site-SITE}
@@ -26,6 +27,13 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: fedward-invitat
 subjects:
   - {kind: ServiceAccount, name: fedward-invitation, namespace: fedward-site-SITE}
 ---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: fedward-standby, namespace: fedward-site-SITE}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: fedward-invitation}
+subjects:
+  - {kind: ServiceAccount, name: fedward-standby, namespace: fedward-site-SITE}
+---
 # The site reads its SiteJobs, reports their status, renews its heartbeat and token, and ends the invitation.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -37,6 +45,7 @@ rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [fedward-site], verbs: [patch]}
   - {apiGroups: [""], resources: [serviceaccounts/token], resourceNames: [fedward-site], verbs: [create]}
   - {apiGroups: [""], resources: [serviceaccounts], resourceNames: [fedward-invitation], verbs: [delete]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [fedward-standby], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

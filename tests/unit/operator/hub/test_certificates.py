@@ -48,6 +48,8 @@ class Api:
         conditions = manifest.get("status", {}).get("conditions", [])
         self.applied += [each["type"] for each in conditions] or [f"{kind.name} {subresource}".strip()]
 
+    create_if_missing = apply
+
 
 async def load(api, now=lambda: NOON):
     authority = HubAuthority(api, FEDERATION, "fedward", "authority", lambda: None, now, create=False)

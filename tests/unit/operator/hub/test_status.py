@@ -217,7 +217,7 @@ def test_a_revoked_site_is_shown_before_and_after_the_aggregator_confirms_it():
     assert job.condition("Running") == ("True", "Training")
 
     job.after(1, **{**RUNNING, "progress": progress(east="Failed")})
-    assert site_of(job, "east")[:2] == ("Failed", "SiteRevoked"), "a site that is readmitted stays out of this job"
+    assert site_of(job, "east")[:2] == ("Failed", "SiteRevoked"), "a readmitted site stays out until it has joined"
 
 
 def test_a_job_that_failed_by_revocations_keeps_the_revoked_sites():

@@ -1,0 +1,63 @@
+"""The commands of `fedward authority`, for the administrator of a hub."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Annotated
+
+import typer
+
+from fedward_cli.commands.admin import HubNamespace, Yes, confirm
+from fedward_cli.deprecated.output import Format, Output, show
+from fedward_cli.errors import FAILED
+
+# Everything else is imported where it is used, so that `fedward --help` is fast.
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands to the program."""
+    authority = typer.Typer(no_args_is_help=True, help="Show or replace the certificate authority, at the hub.")
+    authority.command("show")(show_authority)
+    authority.command()(rotate)
+    authority.command()(replace)
+    app.add_typer(authority, name="authority")
+
+
+def show_authority(namespace: HubNamespace = "fedward", output: Output = Format.TEXT) -> None:
+    """Show the trusted authorities, and the sites that do not have them yet."""
+    from fedward_cli.cluster.authority import Rotation
+
+    show(Format.YAML if output is Format.TEXT else output, Rotation(namespace, datetime.now(UTC)).document())
+
+
+def rotate(
+    namespace: HubNamespace = "fedward",
+    anyway: Annotated[bool, typer.Option("--anyway", help="Do not wait for the last step to reach all sites.")] = False,
+    yes: Yes = False,
+    output: Output = Format.TEXT,
+) -> None:
+    """Take the next of three steps: trust a new authority, sign with it, remove the old one."""
+    from fedward_cli.cluster.authority import Rotation
+
+    rotation = Rotation(namespace, datetime.now(UTC))
+    if rotation.obstacle and not anyway:
+        typer.echo(f"error: {rotation.obstacle}", err=True)
+        raise typer.Exit(FAILED)
+    confirm(f"Next: {rotation.description}. Continue?", yes, output)
+    rotation.take_step()
+    if output is Format.TEXT:
+        typer.echo(f"Done: {rotation.description}.")
+    else:
+        show(output, {"federation": rotation.federation, "done": rotation.step})
+
+
+def replace(namespace: HubNamespace = "fedward", yes: Yes = False) -> None:
+    """Replace an authority whose key has leaked, in one step. Running jobs pause for a few minutes."""
+    from fedward_cli.cluster.authority import replace_authority
+
+    confirm("Replace the authority at once? Running jobs pause for a few minutes.", yes, Format.TEXT)
+    replace_authority(namespace, datetime.now(UTC))
+    typer.echo(
+        "The Secret has a new authority. The old one works until the hub's operator has passed this on, which "
+        "fedward authority show reports.\nBack up the hub again: earlier backups would restore the old key."
+    )
