@@ -62,9 +62,8 @@ def uses_probe(draft: Draft, pool: Pool) -> bool:
         return False
     if (draft.get("rounds.count") or _ROUNDS) < _FEWEST_ROUNDS or _affords_a_unet(draft, pool):
         return False
-    # For volumes, no measurement shows yet that it beats DP-SGD.
     with draft.at_effort(effort="quick"):
-        return pool.dimensions == 2 and suits_slices(draft, pool)
+        return suits_slices(draft, pool)
 
 
 def _affords_a_unet(draft: Draft, pool: Pool) -> bool:

@@ -57,9 +57,10 @@ def test_a_job_without_settings_needs_no_capability(capability):
 @pytest.mark.parametrize(("statistics", "data"), [(VOLUMES, None), (hospital(), TARGETS)])
 @pytest.mark.parametrize(("versions", "epsilon"), [([], 3), (["0.4.0"], 3), (["0.4.0", "0.3.0"], None)])
 def test_the_gateways_decide_on_noisy_scores_whatever_the_image(statistics, data, versions, epsilon):
+    # With so few rounds, both jobs train the same network.
+    given = {"data": data, "training": PRIVATE, "rounds": {"count": 10}}
     own, usual = (
-        planned(statistics, None, None, versions, data=data, training=PRIVATE, image=each)[0].evaluation
-        for each in (IMAGE, None)
+        planned(statistics, None, None, versions, image=each, **given)[0].evaluation for each in (IMAGE, None)
     )
 
     assert own == usual

@@ -14,7 +14,7 @@ PRIVATE = {"differentialPrivacy": {"targetEpsilon": 8}}
 PROBE = {"network": {"name": "DINOv2Probe"}}
 
 
-@pytest.mark.parametrize(("data", "given"), [(PICTURES, {}), (THICK, {"model": PROBE})])
+@pytest.mark.parametrize(("data", "given"), [(PICTURES, {}), (THICK, {}), (THICK, {"model": PROBE})])
 def test_pictures_and_slices_get_the_same_probe_at_any_effort(data, given):
     short, full = (plan_for(data, data, effort=effort, training=PRIVATE, **given) for effort in ("quick", "full"))
     assert short.model.is_probe

@@ -169,9 +169,11 @@ def test_longer_rounds_are_fewer_and_get_more_time():
 
 
 def test_differential_privacy_takes_larger_batches_and_no_measured_window():
-    training = plan_for(CT, training={"differentialPrivacy": {"targetEpsilon": 8}}).training
-    assert training.batch_size > plan_for(CT).training.batch_size
-    assert (training.normalization[0].lower, training.normalization[0].upper) == (-1000, 1000)
+    private = {"differentialPrivacy": {"targetEpsilon": 8}}
+    unet = plan_for(CT, training=private, model={"network": {"name": "DynUNet"}}).training
+    assert unet.batch_size > plan_for(CT).training.batch_size
+    for training in (unet, plan_for(CT, training=private).training):
+        assert (training.normalization[0].lower, training.normalization[0].upper) == (-1000, 1000)
 
 
 @pytest.mark.parametrize(
