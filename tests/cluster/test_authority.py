@@ -146,6 +146,7 @@ def test_the_authority_is_rotated_without_a_gap_and_a_leaked_one_is_replaced_at_
 
     leaked = gateway()
     take_step("Replace a leaked CA", 0)
+    assert type_commands(federation, ADMIN, "Replace a leaked CA", slice(1, None)).count("fingerprint") == 1
     aggregator.mount()
     wait_until_closed(stream)
     aggregator.attend(north, gateway())

@@ -1,0 +1,98 @@
+"""A test executes every command of the administrators' pages."""
+
+import ast
+import functools
+import importlib
+import re
+import textwrap
+
+import pytest
+import yaml
+from tests import tutorials
+
+READERS = ("Hospital administrators", "Data-protection officers", "Hub administrators", "Upgrade")
+"""The entries of the how-to guides in mkdocs.yml."""
+EXCEPTIONS = {
+    ("how-to/gpus.md", "On your own machine"): "takes a GPU; the first tutorial runs the same command on a CPU",
+    ("how-to/one-server.md", "Prepare"): "downloads k3s, Helm and NVIDIA's device plugin from the internet",
+}
+"""The sections whose commands no test executes, and why."""
+_READING = ("text", "yaml_blocks")
+_TAKES_COMMANDS = re.compile(r"commands\(|import .*commands")
+_PROGRAM = re.compile(r"(fedward|kubectl|helm|make|python3?|sudo|curl|docker|podman|skopeo|cosign|for|scripts/\S+) ")
+
+
+def pages_below(entry):
+    if isinstance(entry, str):
+        return [entry]
+    return [page for each in (entry.values() if isinstance(entry, dict) else entry) for page in pages_below(each)]
+
+
+def pages():
+    navigation = (tutorials.ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
+    (guides,) = (each["How-to guides"] for each in yaml.safe_load(navigation) if "How-to guides" in each)
+    entries = {name: entry for each in guides for name, entry in each.items()}
+    return pages_below([entries[name] for name in READERS])
+
+
+def sections_taken_in(source):
+    """Yield the page and the heading, if any, that a call names one after the other, unless it only reads them."""
+    tree = ast.parse(source)
+    constants = {ast.unparse(each.targets[0]): each.value for each in tree.body if isinstance(each, ast.Assign)}
+    imports = [each for each in tree.body if isinstance(each, ast.ImportFrom) and each.module.startswith("tests.")]
+    modules = {name.name: each.module for each in imports for name in each.names if name.name.isupper()}
+
+    def value_of(node):
+        name = ast.unparse(node)
+        if name in modules:
+            return getattr(importlib.import_module(modules[name]), name)
+        node = constants.get(name, node)
+        return node.value if isinstance(node, ast.Constant) else node
+
+    for call in ast.walk(tree):
+        if isinstance(call, ast.Call) and ast.unparse(call.func).rpartition(".")[2] not in _READING:
+            arguments = list(map(value_of, call.args))
+            for number, each in enumerate(arguments):
+                named = tuple(arguments[number : number + 2])
+                if all(isinstance(part, str) for part in named) and re.fullmatch(r"how-to/.+\.md", each):
+                    yield named
+
+
+@functools.cache
+def executed():
+    """Collect the sections whose commands tests take. One without a heading stands for its whole page."""
+    sources = (path.read_text(encoding="utf-8") for path in (tutorials.ROOT / "tests").rglob("*.py"))
+    return {each for source in sources if _TAKES_COMMANDS.search(source) for each in sections_taken_in(source)}
+
+
+def not_executed(page, heading):
+    """List a section's commands that no test takes: those after a prompt, in a block without one, and in sentences."""
+    is_taken = {(page,), (page, heading)} & executed()
+    found = [] if is_taken else tutorials.commands(page, heading)
+    section = tutorials.text(page, heading)
+    fence = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
+    for language, block in fence.findall(section):
+        lines = textwrap.dedent(block).splitlines()
+        if language != "yaml" and not any(line.startswith("$ ") for line in lines):
+            found += [line for line in lines if language in ("sh", "bash") or _PROGRAM.match(line)]
+    # A sentence often only names a command. One with a namespace or a file is meant to be typed.
+    quoted = (" ".join(each.split()) for each in re.findall(r"`([^`]+)`", fence.sub("", section)))
+    typed = [each for each in quoted if _PROGRAM.match(each) and re.search(" -[nf] ", each)]
+    return found + [each for each in typed if each not in all_executed_commands()]
+
+
+@functools.cache
+def all_executed_commands():
+    return {command.partition(" #")[0].strip() for taken in executed() for command in tutorials.commands(*taken)}
+
+
+@pytest.mark.parametrize("page", pages())
+def test_a_test_executes_every_command(page):
+    headings = [each for each in tutorials.sections(tutorials.text(page)) if (page, each) not in EXCEPTIONS]
+    left = {heading: found for heading in headings if (found := not_executed(page, heading))}
+    assert left == {}, "put each after a `$ ` prompt, and run `tutorials.commands(page, heading)` in a test"
+
+
+@pytest.mark.parametrize(("page", "heading"), EXCEPTIONS)
+def test_an_exception_is_still_needed(page, heading):
+    assert not_executed(page, heading)
