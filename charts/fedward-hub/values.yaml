@@ -3,8 +3,8 @@
 domain: ""
 
 # Namespaces in which jobs run. The operator can read Secrets and start pods only there; ["*"] means all namespaces.
-# Helm creates those that are missing, and never deletes one. Default: [research] for a new hub, and an upgrade keeps what
-# the hub had. With Argo CD or `helm template` the default is all namespaces, and you create the namespaces yourself.
+# Helm creates those that are missing, and never deletes one; with Argo CD or `helm template`, create them yourself.
+# Default: all namespaces, and an upgrade keeps what the hub had.
 researchNamespaces: []
 
 # The ingress proxy is the only address that hospitals connect to. It forwards TLS connections without decrypting them.

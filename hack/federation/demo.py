@@ -30,7 +30,7 @@ def up() -> int:
     try:
         shown.start()
         _print("two clusters are running; the hospital's accepts no connections from outside")
-        shown.install_hub()
+        shown.install_hub("--set", f"researchNamespaces={{{RESEARCH}}}")
         for name in shown.sites:
             shown.install_site(name, shown.invite(name))
             _print(f"{name} has joined")

@@ -28,14 +28,14 @@ class Release:
         self.federation, self.plane = federation, federation.hub
         self.namespace, self.team = f"shared-{federation.number}", f"cardiology-{federation.number}"
         self.account = f"system:serviceaccount:{self.namespace}:fedward-hub"
+        self.access = ("--namespace", self.namespace, "--kubeconfig", self.plane.admin_kubeconfig)
         (federation.folder / "charts").symlink_to(helm.ROOT / "charts")
 
     def helm(self, verb, *more):
-        access = ("--namespace", self.namespace, "--kubeconfig", self.plane.admin_kubeconfig)
-        return helm.run(verb, "fedward", *more, *access)
+        return helm.run(verb, "fedward", *more, *self.access)
 
-    def install(self, chart=CHART):
-        self.helm("install", chart, "--create-namespace", "--set", "domain=fed.example.org,crds.enabled=false")
+    def install(self, *more, chart=CHART):
+        self.helm("install", chart, "--create-namespace", "--set", "domain=fed.example.org,crds.enabled=false", *more)
 
     def upgrade(self, *more):
         self.helm("upgrade", CHART, "--reset-then-reuse-values", *more)
@@ -77,9 +77,9 @@ def release(federation):
     made.helm("uninstall", "--ignore-not-found")
 
 
-def test_a_new_hub_runs_jobs_only_in_its_research_namespaces(federation, release):
+def test_a_hub_runs_jobs_only_in_its_research_namespaces(federation, release):
     north = federation.invite("north")
-    release.install()
+    release.install("--set", "researchNamespaces={research}")
     operator = release.start_operator()
     federation.namespace = "research"
     federation.submit("first", [north])
@@ -118,13 +118,27 @@ def test_a_new_hub_runs_jobs_only_in_its_research_namespaces(federation, release
     after = federation.get("heart")["status"]
     assert (after["planDigest"], after["attempt"]) == (before["planDigest"], 1)
 
-    release.helm("uninstall")
+
+def test_a_hub_without_the_value_creates_no_namespace_and_helm_never_deletes_one(federation, release):
+    def namespaces():
+        found = federation.hub.request("GET", "/api/v1/namespaces")["items"]
+        return {each["metadata"]["name"] for each in found if each["status"]["phase"] == "Active"}
+
     release.install()
-    assert release.read("configmap", "fedward-hub")["data"]["researchNamespaces"] == f"research,{release.team}"
+    assert "kind: Namespace\n" not in helm.run("get", "manifest", "fedward", *release.access)
+    kubectl_of(federation.hub)(["create", "namespace", release.team])  # as the manual of 0.5 says
+    wait_until("it may run jobs there", lambda: release.may("create", "jobs", release.team))
+    assert release.missing_limits() == {"AllNamespaces"}
+
+    dropped, last = f"{release.team}-dropped", f"{release.team}-last"
+    for created in (dropped, last):
+        release.upgrade("--set", f"researchNamespaces={{{release.team},{created}}}")
+    release.helm("uninstall")
+    assert {release.team, dropped, last} <= namespaces()
 
 
 def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_doctor(federation, release):
-    release.install(releases.unpacked("94b1868a") / "charts/fedward-hub")
+    release.install(chart=releases.unpacked("94b1868a") / "charts/fedward-hub")
 
     for _ in range(2):
         release.upgrade()

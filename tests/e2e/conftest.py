@@ -72,7 +72,7 @@ def mlflow(bare, tmp_path_factory):
 def federation(bare, mlflow):
     """The hub and three hospitals, installed and joined by the documented commands."""
     servers = ("--set", f"tracking.servers[0].ipBlock.cidr={CONSOLE}/32", "--set", f"tracking.ports={{{mlflow.port}}}")
-    bare.install_hub("--set", "tracking.enabled=true", *servers)
+    bare.install_hub("--set", f"researchNamespaces={{{RESEARCH}}},tracking.enabled=true", *servers)
     bare.hub.kubectl("label", "namespace", "research", "pod-security.kubernetes.io/enforce=restricted")
 
     # North installs the definitions that south uses. West is in the other cluster.

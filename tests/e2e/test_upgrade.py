@@ -51,10 +51,7 @@ def released(bare, tmp_path):
         bare.install_hub()
         for name in SITES:
             bare.install_site(name, bare.invite(name))
-    # Charts before 0.6 do not create it.
-    bare.hub.kubectl(
-        "apply", "-f", "-", manifest={"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": RESEARCH}}
-    )
+    bare.hub.kubectl("create", "namespace", RESEARCH)
     files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
     bare.hub.kubectl("create", "configmap", "code", "-n", RESEARCH, *files)
     return bare

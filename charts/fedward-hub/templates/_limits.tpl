@@ -15,13 +15,12 @@ Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlie
 {{- end }}
 {{- end }}
 
-{{/* The namespaces in which a hub has planned a job, with commas, unless they are being deleted; takes root and onlyUnfinished. */}}
+{{/* The namespaces with a planned job that has not ended, with commas, unless they are being deleted. */}}
 {{- define "fedward.namespacesWithJobs" -}}
 {{- $found := list }}
-{{- if .root.Capabilities.APIVersions.Has "fedward.io/v1alpha1/FederatedJob" }}
+{{- if .Capabilities.APIVersions.Has "fedward.io/v1alpha1/FederatedJob" }}
   {{- range (lookup "fedward.io/v1alpha1" "FederatedJob" "" "").items }}
-    {{- $isLeftOut := and $.onlyUnfinished (.status).completionTime }}
-    {{- if and (.status).planDigest (not $isLeftOut) }}{{ $found = append $found .metadata.namespace }}{{ end }}
+    {{- if and (.status).planDigest (not (.status).completionTime) }}{{ $found = append $found .metadata.namespace }}{{ end }}
   {{- end }}
 {{- end }}
 {{- $active := list }}
@@ -36,10 +35,8 @@ Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlie
 {{- if has "*" (.Values.researchNamespaces | default list) }}*
 {{- else if .Values.researchNamespaces }}{{ .Values.researchNamespaces | uniq | join "," }}
 {{- else }}
-  {{- /* A hub that is installed again continues with the jobs of its predecessor. */}}
-  {{- $used := include "fedward.namespacesWithJobs" (dict "root" .) | splitList "," }}
-  {{- $new := prepend $used "research" | compact | uniq | join "," }}
-  {{- include "fedward.recorded" (dict "root" . "key" "researchNamespaces" "new" $new "earlier" "*") }}
+  {{- /* Also in a new hub: scripts create their namespaces after the installation, and a backup brings its own. */}}
+  {{- include "fedward.recorded" (dict "root" . "key" "researchNamespaces" "new" "*" "earlier" "*") }}
 {{- end }}
 {{- end }}
 
@@ -48,7 +45,7 @@ Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlie
 {{- $wanted := include "fedward.researchNamespaces" . | splitList "," }}
 {{- $before := include "fedward.recorded" (dict "root" . "key" "researchNamespaces" "new" "" "earlier" "*") | splitList "," }}
 {{- if not (has "*" $wanted) }}
-  {{- range include "fedward.namespacesWithJobs" (dict "root" . "onlyUnfinished" true) | splitList "," | compact }}
+  {{- range include "fedward.namespacesWithJobs" . | splitList "," | compact }}
     {{- if and (not (has . $wanted)) (or (has . $before) (has "*" $before)) }}
       {{- fail (printf "researchNamespaces: the namespace %s has a job that has not ended; add it to the list, or delete that job" .) }}
     {{- end }}
