@@ -1,4 +1,7 @@
-"""A training program's connection to the trainer agent."""
+"""The client through which a training program receives its tasks and submits its results.
+
+It talks to the trainer agent, which is the Fedward process that has started the program.
+"""
 
 from __future__ import annotations
 

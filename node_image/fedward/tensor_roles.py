@@ -1,4 +1,4 @@
-"""Which of a model's tensors are frozen or tied, for the CLI's estimates and warnings. No transfer depends on it."""
+"""Write a file that names a model's frozen and tied tensors, which the CLI reads for its estimates and warnings."""
 
 from __future__ import annotations
 

@@ -8,5 +8,5 @@ T = TypeVar("T")
 
 
 def evenly(items: Sequence[T], count: int) -> Sequence[T]:
-    """Return at most `count` items, spread over all."""
+    """Return at most `count` of the items, taken at equal intervals from the first one on."""
     return items[:: math.ceil(len(items) / count)] if items else items

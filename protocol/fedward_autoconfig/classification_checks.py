@@ -56,7 +56,10 @@ def _inherit_head(draft: Draft, earlier: Plan) -> None:
 
 
 def _check_head(draft: Draft, earlier: Plan) -> None:
-    """Refuse to turn a linear head's differential privacy on or off: the two kinds scale their features differently."""
+    """Refuse a job that turns differential privacy on or off for the linear head in `model.initial`.
+
+    A head with differential privacy scales its features differently from one without.
+    """
     was_private = earlier.training.differential_privacy is not None
     if not classifier.architecture_of(earlier.model).is_frozen or draft.is_private == was_private:
         return

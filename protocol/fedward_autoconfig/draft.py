@@ -71,12 +71,12 @@ class Draft:
 
     @property
     def has_sites_of_0_2(self) -> bool:
-        """Whether the job is limited to the features of version 0.2. The rules call `can_use` instead."""
+        """Whether the job is limited to the features of version 0.2. `can_use` checks a single feature."""
         return not self.can_use(Capability.TARGET_STATISTICS)
 
     @property
     def has_sites_of_0_3(self) -> bool:
-        """Whether the job is limited to the features of version 0.3 or older. The rules call `can_use` instead."""
+        """Whether the job is limited to the features of version 0.3 or older. `can_use` checks a single feature."""
         return not self.can_use(Capability.SCORE_NOISE)
 
     @property

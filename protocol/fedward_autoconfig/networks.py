@@ -147,7 +147,11 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
 
 
 def _further_heads(draft: Draft, stages: int) -> int:
-    """Return how many lower stages of the decoder get a loss of their own: as in nnU-Net, all but the coarsest."""
+    """Return the number of extra output heads for deep supervision in a DynUNet with this many stages.
+
+    As in nnU-Net, each lower stage of the decoder gets one, except the coarsest. The result is 0 if the job does not
+    use deep supervision.
+    """
     if draft.is_quick or not draft.can_use(Capability.DEEP_SUPERVISION):
         return 0
     # The heads would receive noise too, and other weights do not have them.

@@ -17,7 +17,9 @@ _FIELDS = ("modalities", "regions", "targets")
 
 
 def configure_program(statistics: Mapping[str, Statistics], given: Mapping[str, Any]) -> Configuration:
-    """Complete a job's `data` by the rules of the built-in tasks. All else is left to the program.
+    """Fill in the channels and the regions or classes of a job that has its own training program.
+
+    They are chosen from the sites' statistics as for a built-in task. The rest of the spec `given` stays as it is.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.

@@ -1,4 +1,4 @@
-"""The segmentation task: the order of its rules, its refusals and warnings, and what it takes from `model.initial`."""
+"""Complete and check the settings of a segmentation job, and copy those that it needs from `model.initial`."""
 
 from __future__ import annotations
 

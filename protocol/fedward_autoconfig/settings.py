@@ -1,4 +1,4 @@
-"""The sections of a job that a task checks for conflicting settings."""
+"""The class `Settings`, which holds the parts of a job's spec that are checked for conflicts before it has a plan."""
 
 from __future__ import annotations
 

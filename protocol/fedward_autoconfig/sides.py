@@ -81,7 +81,10 @@ _FOOT_HEAD_SIGNS = {
 
 
 def _any_of(patterns: Mapping[str, str]) -> re.Pattern[str]:
-    """Join the regular expressions of all languages, which are separated by spaces."""
+    """Compile one regular expression that matches any of the given ones.
+
+    `patterns` holds, for each language, several regular expressions that are separated by spaces.
+    """
     return re.compile("|".join(pattern for language in patterns.values() for pattern in language.split()))
 
 

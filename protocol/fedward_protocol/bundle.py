@@ -46,7 +46,10 @@ def read_bundle(folder: Path) -> dict[str, str]:
 
 
 def path_in_bundle(key: str) -> PurePosixPath:
-    """Return where a file belongs: Python in scripts/, with dots for sub-folders, and everything else in configs/."""
+    """Return the path within a MONAI bundle of the file that a ConfigMap stores under `key`.
+
+    Python files go into scripts/, so networks.unet.py gives scripts/networks/unet.py. All others go into configs/.
+    """
     if not key.endswith(".py"):
         return PurePosixPath("configs", key)
     return PurePosixPath("scripts", *key.removesuffix(".py").split(".")).with_suffix(".py")

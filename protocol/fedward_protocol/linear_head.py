@@ -81,7 +81,11 @@ def is_rounded(tensors: Tensors) -> bool:
 
 
 def with_rounded_statistics(tensors: Tensors) -> Tensors:
-    """Return a head that gives the same logits without its exact means and variances; any other model as it is."""
+    """Return a linear head's tensors with its exact feature means and variances replaced by coarse ones.
+
+    The weights and the bias are adjusted so that the logits stay the same. The tensors of any other model are returned
+    unchanged.
+    """
     if not has_exact_statistics(tensors):
         return tensors
     mean = tensors[MEAN].astype(np.float64)

@@ -317,7 +317,7 @@ def request_certificate(identity: Identity, dns_names: Sequence[str]) -> tuple[b
 
 
 def read_request(pem: bytes) -> CertificateRequest:
-    """Parse a request from an untrusted sender.
+    """Parse and check a PEM certificate signing request from an untrusted sender.
 
     Raises:
         ValueError: it is not a request for one identity and DNS names, signed by its P-256 key.

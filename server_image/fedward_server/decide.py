@@ -47,7 +47,10 @@ class Wait:
 
 
 def start_training(delivery: Delivery, rounds: Rounds, opened: float, now: float) -> Proceed | QuorumLost | Wait:
-    """Decide whether round 1 opens: all sites are connected, or a quorum at the deadline."""
+    """Decide whether the first round starts.
+
+    It starts once all sites that have not failed are connected. After the deadline, a quorum of them is enough.
+    """
     left = delivery.expected - delivery.failed
     if len(left) < rounds.quorum:
         return QuorumLost(len(left))

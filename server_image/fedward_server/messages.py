@@ -105,7 +105,7 @@ def check_metrics(metrics: Mapping[str, pb.MeanMetric], most: int = MOST_METRICS
 
 
 def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None:
-    """Check an update before its first chunk.
+    """Check the header of a site's update against the job's state, before the update's data are received.
 
     Args:
         header: what the site announces.
@@ -230,7 +230,7 @@ def _test_instruction(state: JobState, site: str, best: events.Model) -> pb.Eval
 
 
 def instruction_for(state: JobState, site: str) -> pb.HubMessage:
-    """Return what the site should do in this state."""
+    """Return the message that tells a site what to do next: train, evaluate, wait, finish or abort."""
     if state.sites[site].is_dismissed:
         return pb.HubMessage(abort=pb.Refusal(reason=Reason.SITE_REVOKED.value))
     if state.failure is not None:
@@ -306,7 +306,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
 
 
 def site_state(state: JobState, connections: Connections, name: str) -> str:
-    """Return the SiteStatus.state of a site."""
+    """Return the word that describes a site in the job's status, such as "Training", "Submitted" or "Lost"."""
     if state.sites[name].reason_gone is not None:
         return "Failed"
     connection = connections.of(name)

@@ -1,4 +1,4 @@
-"""The calls of the hub: observe the job, and dismiss sites."""
+"""The aggregator's gRPC methods by which a job's progress is watched and sites are removed from the job."""
 
 from __future__ import annotations
 
@@ -74,7 +74,10 @@ class Supervision:
             job.changes.notify()
 
     async def dismiss(self, request: pb.DismissRequest, context: Context) -> pb.DismissReply:
-        """Dismiss sites and store the members; refuse the whole request if a site to dismiss is not in the plan."""
+        """Remove the requested sites from the job, and record which sites are members of the federation.
+
+        The whole request is refused if a site to remove is not in the plan.
+        """
         job = self._job
         async with refusing(job, "Dismiss", "", context):
             check_caller(peer_identity(context), hub_identity(job))
@@ -93,7 +96,10 @@ class Supervision:
 
 
 def members_changed(members: Members, state: JobState, now: float) -> events.MembersChanged | None:
-    """Return the event that stores the job's members, or None if the state has them."""
+    """Return the journal event that records which of the job's sites are members of the federation.
+
+    The result is None if the job's state has the same members already, and none of them is marked as dismissed.
+    """
     is_known = state.members is not None and state.members.since == members.since
     if is_known and not state.dismissed_sites & members.since.keys():
         return None

@@ -1,4 +1,4 @@
-"""Read a file of rules for DICOM."""
+"""Read the YAML file with the rules that turn DICOM series and structures into channels and labels."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fedward_imaging.importing.rules import Rules, SeriesFilter, SeriesRule
 
 
 def load_rules(path: Path) -> Rules:
-    """Read and validate rules.
+    """Read and validate a YAML file with the rules that turn DICOM series and structures into channels and labels.
 
     Raises:
         InputError: with each field that is wrong.

@@ -120,7 +120,7 @@ def _remedy(text: str) -> str:
 
 
 def remedy_sentence(text: str) -> str:
-    """Return a remedy with a capital and a full stop."""
+    """Format the advice in a warning as a sentence, with a capital first letter and a full stop."""
     sentence = text if text.endswith(".") else f"{text[:1].upper()}{text[1:]}"
     return sentence if sentence.endswith((".", ":")) else f"{sentence}."
 

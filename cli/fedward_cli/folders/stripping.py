@@ -33,7 +33,10 @@ def carries_covariance(weights: Path) -> bool:
 
 
 def disclosure_warning(weights: Path) -> str | None:
-    """Return a warning if a file has anything that `strip_weights` removes."""
+    """Return a warning if a weights file holds statistics that reveal its training scans; otherwise None.
+
+    These are a covariance of features, a linear head's solver state, or its exact feature means and variances.
+    """
     if carries_covariance(weights):
         return COVARIANCE_WARNING
     try:

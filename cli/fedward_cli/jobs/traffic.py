@@ -95,7 +95,7 @@ def _chains(plan: Plan, required: Mapping[str, Sequence[Filter]]) -> list[tuple[
 
 
 def _update(plan: Plan, model: FirstModel, filters: Sequence[Filter]) -> Shares:
-    """Estimate the share of each tensor's values that is not zero in an update after the filters."""
+    """Estimate for each tensor the fraction of non-zero values in an update after the privacy filters."""
     sizes = {spec.name: spec.size for spec in model.layout.specs}
     filtered = sizes.keys() - frozen_tensors(model.layout, plan.model)
     unshared = unshared_tensors(model.layout, plan.model)

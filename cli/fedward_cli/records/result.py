@@ -173,7 +173,7 @@ class TaskRecord(Record):
 
     @property
     def decision_rule(self) -> Classification | None:
-        """The classes between which the model decides, and at which thresholds."""
+        """A classifier's targets with their classes and decision thresholds; None for any other task."""
         return None
 
     @property
@@ -242,9 +242,10 @@ class Classification(TaskRecord):
         return {key: target.threshold for key, target in self._scored() if target.threshold is not None}
 
     def classes_beside_other_targets(self) -> list[str]:
-        """Return the score names of the classes of targets with over two classes; none if there is only one target.
+        """Return the classes of the targets that have more than two classes, named as in the scores.
 
-        Sites of version 0.3 count such a class as predicted above 0.5, and not when it is the most probable.
+        The result is empty if the model has only one target. With several targets, sites of version 0.3 count such a
+        class as predicted if its probability is above 0.5, and not when it is the most probable.
         """
         return [key for key, target in self._scored() if len(target.classes) > 2 and len(self.targets) > 1]
 
@@ -347,11 +348,11 @@ class Result(Record):
         return "case" if self.sites_with(Trait.PATIENTS_UNDECLARED) else "patient"
 
     def sites_with(self, trait: Trait) -> tuple[str, ...]:
-        """Return the sites whose data sets have a trait."""
+        """Return the names of the sites whose data sets have the property `trait`, such as unannotated slices."""
         return tuple(site.name for site in self.sites if trait in site.traits)
 
     def label_name(self, label: str) -> str:
-        """Return the name of a score's region or class for people."""
+        """Return the name under which a report shows the region or class `label`."""
         if self.decision_rule:
             return self.decision_rule.labels.get(label, label)
         return brats.LABELS.get(label, label) if self.is_brats else label

@@ -1,4 +1,7 @@
-"""How a model's scores differ between hospitals, and whether it owes its AUC to recognising them."""
+"""Describe for the report how a model's scores differ between hospitals.
+
+This includes a warning if the model's AUC may come from recognising the hospital that a case belongs to.
+"""
 
 from __future__ import annotations
 

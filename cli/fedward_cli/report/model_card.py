@@ -90,7 +90,10 @@ def _method_notes(out: Path) -> Iterator[str]:
 
 
 def read_settings(out: Path) -> dict[str, str]:
-    """Return the plan's fields that have an effect, as text; none if the folder came without its private `run/`."""
+    """Return the settings that had an effect in the run in `out`, as text by the path of their field in the plan.
+
+    The result is empty if the plan cannot be read, as when the folder was passed on without its sub-folder `run/`.
+    """
     try:
         plan = Folder(out).read_plan()
     except (OSError, InputError):

@@ -27,7 +27,10 @@ def title(metric: str) -> str:
 
 
 def in_unit(metric: str, result: Result) -> str:
-    """Return what follows a metric's name, such as " in mm". The unit of a program's metric is unknown."""
+    """Return the unit to append to a metric's name, such as " in mm".
+
+    The result is "" if the metric has no unit, or comes from a bundle or a script, whose units are unknown.
+    """
     if result.task_record is None:
         return ""
     # A result does not record whether each site's pictures had a spacing.

@@ -1,4 +1,7 @@
-"""Show a review in a terminal and as a page, and write out its code. No text from the hub is ever markup."""
+"""Format a job's review as terminal text or as HTML, and write the researcher's code files into a folder.
+
+Text that comes from the hub is always shown literally, and never interpreted as markup.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ _IN_SHORT_FORM = ("Data", "Program", "Privacy loss", "Differences")
 
 
 def plain(text: object) -> str:
-    """Return one line, without characters that control a terminal, reverse text or are invisible."""
+    """Return `text` as one line in which control, bidirectional and invisible characters are escaped."""
     return visible(" ".join(str(text).split()))
 
 

@@ -1,4 +1,4 @@
-"""What the commands do for a classifier."""
+"""The parts of the CLI's commands that are specific to classification, such as describing and bundling the model."""
 
 from __future__ import annotations
 

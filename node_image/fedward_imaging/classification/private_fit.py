@@ -24,7 +24,9 @@ _BIAS_INPUT = 0.2
 
 
 class PrivateFit:
-    """One site's part of the private fit of a head. Every patient counts the same, with the mean over their cases.
+    """Fits a classifier's linear head with differential privacy at one site.
+
+    Each patient contributes the mean over their cases, so that all patients have the same weight.
 
     Args:
         features: the features of the training cases, (cases, features).
@@ -74,5 +76,8 @@ class PrivateFit:
         head.set_coefficients(tensors, coefficients - step)
 
     def _release(self, of_patient: Callable[[list[int]], Floats], bound: float, tensors: Tensors) -> Floats:
-        """Return the noisy mean of the patients' values, each clipped to the length `bound`."""
+        """Compute a vector for each patient, clip it to the L2 norm `bound`, and return the mean with privacy noise.
+
+        `of_patient` computes the vector from the indices of one patient's cases.
+        """
         return private_mean(map(of_patient, self._cases_of.values()), bound, self._noise, tensors.values())

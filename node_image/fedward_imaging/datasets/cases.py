@@ -1,4 +1,4 @@
-"""What is found in a data set's folder, before its voxels are read."""
+"""The records that describe a data set's folder: its cases, their files, and the warnings about them."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from fedward_protocol.plan import Data
 
 @dataclass(frozen=True, slots=True)
 class Example(Generic[T]):
-    """A usable case.
+    """A usable case of a classification data set, with its patient, its classes and its prepared scan.
 
     Attributes:
         classes: for each target, the position of the case's class among the target's; None where it is unknown.

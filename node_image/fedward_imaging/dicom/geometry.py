@@ -81,7 +81,7 @@ class Layout:
 
 
 def nearest_of(ascending: Floats, values: NDArray[Any]) -> NDArray[np.intp]:
-    """Return for each value the index of the nearest in `ascending`; of two, the lower."""
+    """Return for each of `values` the index of the nearest element of `ascending`. A tie gives the lower index."""
     return np.searchsorted((ascending[1:] + ascending[:-1]) / 2 + 1e-4, values)
 
 

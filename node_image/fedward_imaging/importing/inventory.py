@@ -1,4 +1,4 @@
-"""Count an export's kinds of series and its structures, and derive the rules that were not given."""
+"""Count the series and contoured structures in DICOM files, and derive default import rules from these counts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Go through an export's cases, and report what their headers show to be wrong or worth a look."""
+"""Check the cases of a DICOM import by their headers, and report errors and anything that a person should look at."""
 
 from __future__ import annotations
 

@@ -92,9 +92,10 @@ def preview(
     progress: Progress,
     table: HospitalTable | None = None,
 ) -> tuple[Inventory, Rules]:
-    """Report what an import into a new data set would do, from headers alone.
+    """Fill `report` with what importing DICOM files into a new data set would do, judging by their headers alone.
 
-    Return the export's inventory and the completed rules.
+    Return a summary of the files' series and structures, and the import rules with any missing channels and labels
+    filled in.
     """
     with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
         catalogue.read(sources, workers, report, progress)

@@ -11,7 +11,11 @@ from fedward_imaging.io.grids import Grid
 
 
 def regrid(values: NDArray[Any], source: Grid, target: Grid, *, are_labels: bool = False) -> NDArray[Any]:
-    """Resample a mask or labels by nearest neighbour, or an image linearly to float32, continuing its edge."""
+    """Resample voxels from the grid `source` onto the grid `target`.
+
+    Masks and label maps use the nearest neighbour, and are 0 outside `source`. Images are interpolated linearly to
+    float32, and repeat their edge values outside `source`.
+    """
     from scipy.ndimage import affine_transform
 
     # SciPy is quickest with the last axis contiguous.

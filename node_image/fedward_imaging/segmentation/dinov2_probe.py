@@ -96,7 +96,7 @@ class DINOv2Probe(SliceNetwork):
         return Features(self._tokens(pictures)[0].half(), _filters(pictures)[0].half())
 
     def decide(self, features: Features) -> torch.Tensor:
-        """Return the logits (outputs, X, Y) of a picture."""
+        """Apply the linear head to a picture's features, and return the logits (outputs, X, Y)."""
         assert self.head.bias is not None
         of_tokens, of_filters, of_constant = torch.split(self.head.weight.flatten(1), self._widths, dim=1)
         tokens, filters = (each.to(of_tokens) for each in features)

@@ -1,7 +1,8 @@
-"""Apply a network to a scan. Evaluation during training and `fedward predict` both end here.
+"""Segment a scan with a network in sliding windows, for evaluation during training and for `fedward predict`.
 
 The windows and their weights are those of MONAI's SlidingWindowInferer. That class holds all logits at once, which is
-37 GB for 117 labels on 512 × 512 × 300 voxels. Here a large scan is decided tile by tile, with the same result.
+37 GB for 117 labels on 512 × 512 × 300 voxels. Here the logits of a large scan are computed and turned into regions one
+block at a time, with the same result.
 """
 
 from __future__ import annotations
@@ -180,7 +181,7 @@ def slices_of(image: torch.Tensor, plan: Plan) -> torch.Tensor:
 
 
 def window_boxes(image: torch.Tensor, plan: Plan) -> Iterable[Box]:
-    """Return the windows in which a prepared image is segmented. They may reach beyond its edges."""
+    """Return the boxes of the sliding windows for a preprocessed image. They may reach beyond the image's edges."""
     return _boxes(_windows_of(image, plan))
 
 

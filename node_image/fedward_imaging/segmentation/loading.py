@@ -125,9 +125,9 @@ def _warn_of_shared_memory() -> None:
 
 
 def _shared(samples: Any) -> Any:
-    """Move a worker's `Samples` into shared memory, or return None if it is full.
+    """Move the tensors that a data loader's worker has read into shared memory; return None if that memory is full.
 
-    Otherwise a thread of the worker's queue would move them. It drops them after an error, and training would hang.
+    If this were left to the worker's queue, a full memory would make it drop the tensors, and training would hang.
     """
     try:
         return samples.with_tensors([each.share_memory_() for each in samples.tensors()])

@@ -131,7 +131,10 @@ def score_case(
 
 @dataclass(frozen=True, slots=True)
 class _Measured:
-    """The results of one case. They share nothing with other cases, so that any thread can compute them."""
+    """The metrics, confidences and post-processing vote of one case.
+
+    They share no state with other cases, so that any thread can compute them.
+    """
 
     scores: dict[str, float]
     confidences: dict[str, float]

@@ -39,7 +39,7 @@ class Precision:
 
     @classmethod
     def of(cls, network: torch.nn.Module, training: Training) -> Precision:
-        """Return mixed precision where the plan and the network's device allow it."""
+        """Choose the precision for training a network: mixed if `training` and its device allow it, or else single."""
         device = next(network.parameters()).device
         if not training.amp:
             return cls(device, None)
@@ -51,11 +51,11 @@ class Precision:
         return cls(device, half)
 
     def autocast(self) -> AbstractContextManager[object]:
-        """Return the context for the network's forward pass."""
+        """Return the autocast context in which the network's forward pass runs at this precision."""
         return mixed_precision(self.device, self.half)
 
     def loss_scale(self) -> float | None:
-        """Return the factor on the loss; None where nothing is scaled."""
+        """Return the factor on the loss that keeps float16 gradients from underflowing; None if there is none."""
         return self.scaler.get_scale() if self.scaler.is_enabled() else None
 
 
@@ -186,7 +186,10 @@ class Stepper:
         self._optimizer.zero_grad(set_to_none=True)
 
     def _descend(self, loss: torch.Tensor) -> bool:
-        """Change the weights; or, if the gradient overflows in float16, halve the loss scale and return False."""
+        """Backpropagate the loss, take an optimiser step, and return whether the step was taken.
+
+        If the gradient overflows in float16, the weights stay as they are and the loss scale is halved.
+        """
         scale = self._scaler.get_scale()
         self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
         if self._largest_gradient is not None:

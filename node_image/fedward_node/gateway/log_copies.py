@@ -1,4 +1,7 @@
-"""Send the files of an audit log through a pipe that stays open, between `fedward audit` and the gateway's pod."""
+"""Copy the files of an audit log through a pipe between `fedward audit` and the gateway's pod.
+
+The files' sizes are sent first, so the receiver knows where they end although the pipe stays open.
+"""
 
 from __future__ import annotations
 

@@ -66,7 +66,10 @@ class _Round(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class MaskedUpdate:
-    """An update as the aggregator receives it: 32-bit integers, stored as if they were fp32."""
+    """An update with the random masks of secure aggregation added, as the aggregator receives it.
+
+    Its values are 32-bit integers, which are stored as if they were fp32.
+    """
 
     update: BlockSource
     numbers: secagg.FixedPoint
@@ -75,7 +78,7 @@ class MaskedUpdate:
 
     @property
     def samples(self) -> int:
-        """The masked number of training cases."""
+        """The site's number of training cases, with the random masks of secure aggregation added."""
         return int(secagg.apply_masks(self.masks, secagg.word(self.cases), 0)[0])
 
     def read(self, name: str, start: int, stop: int) -> Values:
@@ -306,7 +309,10 @@ class _Site:
         return self._context + keys.mask_key + keys.sharing_key + keys.signing_key
 
     def _check_keys(self, site: str, post: bytes) -> pb.MaskingKeys:
-        """Return a site's keys if the site's own certificate has signed them."""
+        """Parse a site's public keys for secure aggregation from its message `post`, verify them, and return them.
+
+        They must be signed with a valid certificate that the federation has issued to that site.
+        """
         with _naming(site):
             keys = pb.MaskingKeys.FromString(post)
             certificate = x509.load_pem_x509_certificate(keys.certificate)

@@ -1,4 +1,4 @@
-"""What a trainer's session needs: its job token and plan, and the relay between trainer and aggregator."""
+"""Relay a trainer's gRPC stream through the gateway to the aggregator, after checking its job token and plan."""
 
 from __future__ import annotations
 
@@ -150,7 +150,7 @@ class Plans:
         return _read_plan(token, path.read_bytes())
 
     def sweep(self, now: datetime) -> list[JobIdentity]:
-        """Delete the plans whose tokens have expired; return the jobs of the others."""
+        """Delete the stored plans whose job tokens expired some time ago, and return the jobs whose plans remain."""
         jobs = []
         for path in self._folder.glob("*.json"):
             if datetime.fromtimestamp(path.stat().st_mtime, UTC) + KEPT_AFTER_EXPIRY > now:
@@ -280,7 +280,7 @@ class Session:
         self.is_finished = False
 
     async def relay(self, context: AttendContext, channel: grpc.aio.Channel) -> None:
-        """Relay until the hub ends the stream.
+        """Forward messages between the trainer and the aggregator until the aggregator ends the stream.
 
         Raises:
             RefusedError: the trainer sent what it may not send.

@@ -1,4 +1,7 @@
-"""Get a global model: by patching an earlier one where that is possible, otherwise as a whole."""
+"""Download a global model, as deltas to an earlier model on disk where possible, and otherwise whole.
+
+A delta is the change of the global model in one round. The names in the code call it a patch.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ _log = logging.getLogger(__name__)
 
 
 def part_of(path: Path) -> Path:
-    """Return the file that holds the beginning of a download until it is complete."""
+    """Return the path of the `.part` file that holds the download to `path` while it is incomplete."""
     return path.with_suffix(".part")
 
 
@@ -82,10 +85,13 @@ async def _patch(model: pb.ModelRef, patches: Sequence[pb.Patch], path: Path, en
 
 
 def _patch_beginning(before: Path, patches: Sequence[Path], after: Path, nbytes: int, encoding: Encoding) -> None:
-    """Turn an unfinished download of an earlier model into one of the wanted model, which has `nbytes`.
+    """Apply deltas to the partial download `before` of an earlier model, to get a partial download of the wanted one.
 
-    A patch changes each value by itself, so zeros can stand in for the missing ones. `fetch` verifies the result once
-    it is complete. A crash in between leaves only files that the next download deletes.
+    The result is written to `after`. `nbytes` is the size of the complete model.
+
+    A delta changes each value independently, so zeros can stand in for the values that are still missing. The model's
+    digest is verified once its download is complete. A crash in between leaves only files that the next download
+    deletes.
     """
     missing_values = math.ceil((nbytes - before.stat().st_size) / _VALUE_BYTES)
     padded = before.replace(before.with_name("padded"))

@@ -1,4 +1,7 @@
-"""Memory and utilisation of the program's GPU. nvidia-smi reads them, so a failing driver cannot harm the agent."""
+"""Measure the memory and utilisation of the GPU that the training program uses.
+
+The values are read by running nvidia-smi, so that a failing driver cannot crash the measuring process.
+"""
 
 from __future__ import annotations
 

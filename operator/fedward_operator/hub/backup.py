@@ -87,7 +87,10 @@ def _site(site: Object, *, has_ended: bool) -> dict[str, Any]:
 
 
 def restored_status(record: Record) -> dict[str, Any]:
-    """Return the first status of a restored job."""
+    """Return the status with which a job continues after a restore from a backup, given its backup annotation.
+
+    A job that was running gets the next attempt number.
+    """
     status = record.status.model_dump(mode="json", by_alias=True, exclude_none=True)
     is_stopped = conditions.find_outcome(status["conditions"]) or conditions.holds(status["conditions"], "Suspended")
     if status["attempt"] and not is_stopped:

@@ -127,7 +127,10 @@ def _empty_volume(seen: Observed) -> Problem | None:
 
 
 def _ended(seen: Observed, job: JobView) -> Decision:
-    """Return the decision for a job whose aggregator has ended; the aggregator's own reason takes precedence."""
+    """Return whether a job has completed or failed, and why, once its aggregator's Kubernetes Job has ended.
+
+    A failure that the aggregator has reported itself takes precedence over the reason that Kubernetes gives.
+    """
     progress = seen.progress
     if job.complete:
         message = "every round is trained" if seen.rounds else "the model is evaluated"

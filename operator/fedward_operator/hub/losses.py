@@ -34,7 +34,10 @@ class _Annotation(BaseModel):
 
 
 def write_losses(plan: Plan, image: str | None) -> str:
-    """Return a plan's privacy losses as an annotation; `image` is the job's own trainer image, if it has one."""
+    """Return the privacy losses that a plan causes, as JSON for a Kubernetes annotation.
+
+    `image` is the job's own trainer image, if it has one.
+    """
     is_foreign = plan.model.runs_foreign_code(image)
     return _Annotation(losses=tuple(_losses(plan, is_foreign=is_foreign))).model_dump_json()
 

@@ -46,7 +46,11 @@ _JOURNAL_NBYTES = 256 << 10
 
 
 def storage_for(plan: Plan, most: str) -> str:
-    """Return the size of a job's claim: ample for its model if the plan tells its size, and no more than `most`."""
+    """Return the size of the aggregator's volume for a job, as a Kubernetes quantity of at most `most`.
+
+    It is estimated from the model's size and the numbers of sites and rounds. If the plan does not tell the model's
+    size, the result is `most`.
+    """
     weights = most_weights(plan)
     if weights is None:
         return most
@@ -58,7 +62,7 @@ def storage_for(plan: Plan, most: str) -> str:
 
 
 def claim(owner: Owner, settings: HubSettings, plan: Plan | None = None) -> Manifest:
-    """Return the aggregator's claim; with a `plan`, it is sized for that."""
+    """Return the aggregator's PersistentVolumeClaim. If `plan` is given, its size is estimated from the plan."""
     storage = settings.storage if plan is None else storage_for(plan, settings.storage)
     spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage}}}
     if settings.storage_class is not None:

@@ -44,7 +44,11 @@ class SharedData:
     def summary(
         self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = (), channels: Sequence[str] = ()
     ) -> str | None:
-        """Return the differences between sites and their warnings, as codes and counts; None if nothing is shared."""
+        """Return one line that lists how the sites' data differ, and how often each warning occurs at each site.
+
+        Problems that the job's preprocessing or its choice of `channels` solves are left out. The result is None if no
+        site has shared statistics.
+        """
         if not self.statistics:
             return None
         shares_channels = are_shared(channels, self.statistics.values())

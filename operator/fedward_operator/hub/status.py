@@ -89,7 +89,7 @@ def tracked_condition(
 
 
 def is_tracking_settled(status: Mapping[str, Any]) -> bool:
-    """Return whether the condition `Tracked` of a job that has ended is final."""
+    """Return whether logging an ended job to MLflow is over: it succeeded, failed, or is not offered by the hub."""
     before = find(status.get("conditions") or (), "Tracked")
     return before is not None and before["reason"] in (NOT_OFFERED, LOGGED, NOT_LOGGED)
 

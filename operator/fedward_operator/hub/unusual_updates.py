@@ -1,4 +1,4 @@
-"""The condition that names the sites whose updates the aggregator has refused or found unusual."""
+"""Build the status condition of a FederatedJob that names the sites with refused or unusual updates."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ CONDITION = "UpdatesDoubtful"
 
 
 def updates_condition(progress: pb.JobStatus | None, before: Mapping[str, Any]) -> Finding | None:
-    """Return the job's condition that names the sites with unusual updates; None if there is no such site.
+    """Return the job's status condition that names the sites with unusual updates; None if there is no such site.
 
     Without `progress`, as after the aggregator has ended, the condition in the previous status `before` is kept.
 
-    It is never false, because updates of usual length and direction can still be wrong.
+    The condition is either true or absent. A false one would suggest that all updates are sound, but an update of usual
+    norm and direction can still be wrong.
     """
     if progress is None:
         known = find(before.get("conditions") or (), CONDITION)

@@ -53,7 +53,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Queued:
-    """The last events that were queued about a SiteJob."""
+    """The latest audit events that were queued for one SiteJob: a person's decision, and a rejection by the policy."""
 
     uid: str
     decision: SiteEvent | None = None
@@ -76,7 +76,10 @@ class Backlog:
         return self._stored
 
     async def store(self, events: Iterable[SiteEvent]) -> None:
-        """Replace the stored events. A failure is only logged: it must not keep them from the gateway."""
+        """Replace the audit events in the Secret by `events`, leaving out those about statistics.
+
+        A failure to write the Secret is only logged, so that the events are still sent to the gateway.
+        """
         kept = [each for each in events if each.event != "statistics"]  # those have not left, and are queued again
         if kept != list(self._stored):
             try:
@@ -87,9 +90,10 @@ class Backlog:
 
 
 class AuditTrail:
-    """Queues events until the gateway has written them.
+    """A queue of the site operator's audit events, which keeps each until the gateway has written it to the audit log.
 
-    A decision takes effect at once, also while the gateway is down. Statistics leave only once they are recorded.
+    A decision about a job, such as an approval, takes effect at once, even while the gateway is down. A data set's
+    statistics are sent to the hub only after they are in the audit log.
 
     Args:
         send: sends an event to the gateway. None, for an operator without --audit-log, records nothing.

@@ -1,4 +1,7 @@
-"""Keep trainers and inspections isolated. `isolation.py` has the rules."""
+"""Maintain the NetworkPolicies that isolate trainer and inspection pods, and stop pods that are not isolated.
+
+`isolation.py` decides whether a set of policies isolates a pod.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,7 @@ class IsolationGuard:
         self._isolation = Isolation(settings.gateway, settings.accept_network_policy, settings.pod_template)
 
     def condition(self) -> Finding:
-        """Return the SitePolicy's condition Isolated."""
+        """Return the SitePolicy's status condition `Isolated`: whether network policies isolate the pods with scans."""
         return isolated_condition(self._isolation.openings(self._caches.network_policies.values(), self._next_pods()))
 
     def objection(self, component: str) -> str | None:
@@ -70,7 +73,10 @@ class IsolationGuard:
             raise NotIsolatedError(message)
 
     async def stop_exposed_pods(self) -> None:
-        """End the pods that are not isolated. Closing their network is not enough: open connections may outlast it."""
+        """Stop the running pods with patient data that the network policies do not isolate.
+
+        Correcting the policies would not be enough, because connections that are already open may survive that.
+        """
         if not self._exposed(self._caches.network_policies.values()):
             return
         try:

@@ -243,7 +243,10 @@ class SiteJobReconciler:
         return verdict
 
     def _places(self, policy: SitePolicySpec | None, now: datetime, admitted: str | None = None) -> dict[str, Place]:
-        """Return each admitted job's place in the queue. The job named `admitted` counts whatever its status says."""
+        """Return, by job name, each admitted job's place in the site's queue for trainer slots.
+
+        The job named by `admitted` is included even if its status does not say yet that it is admitted.
+        """
         candidates = []
         for job in self._caches.site_jobs.values():
             attempt, trainer = job.spec["attempt"], self._caches.trainer_of(job)

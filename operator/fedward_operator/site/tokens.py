@@ -25,7 +25,10 @@ class Validity:
 
     @property
     def reserve(self) -> timedelta:
-        """The longest outage that it always outlasts."""
+        """The time from the planned renewal of the token or certificate until it expires.
+
+        An outage of the hub that is shorter than this cannot make it expire.
+        """
         return self.ends - self.renewal
 
 

@@ -1,1 +1,1 @@
-"""Differential privacy: the Gaussian mechanism, noise that sites share, and what noise leaves to learn."""
+"""Compute differential-privacy noise and its ε, and estimate whether a model can still learn with that noise."""

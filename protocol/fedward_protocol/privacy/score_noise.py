@@ -43,7 +43,7 @@ class NoisyScores:
 
     @property
     def mu(self) -> float:
-        """The μ of Gaussian differential privacy."""
+        """The parameter μ of Gaussian differential privacy that corresponds to `epsilon` and `delta`."""
         return gaussian_mu(self.epsilon, self.delta)
 
     @property
@@ -99,7 +99,11 @@ def noisy_metrics(plan: Plan, *, is_test: bool) -> tuple[str, ...]:
 
 
 def conflicts(plan: Plan) -> Iterator[str]:
-    """Yield why the guarantee of a plan's noisy scores would not hold, each time with the remedy."""
+    """Yield a message for each setting of a plan that is incompatible with `evaluation.noise`.
+
+    That field adds differential-privacy noise to the validation and test scores. Each message names the cause and the
+    remedy.
+    """
     if plan.evaluation.noise is None:
         return
     task = plan.model.built_in_task

@@ -31,7 +31,11 @@ def noise_parts(plan: Plan) -> int:
 
 
 def conflicts(plan: Plan) -> Iterator[str]:
-    """Yield why the guarantee of a plan's shared noise would not hold, each time with the remedy."""
+    """Yield a message for each setting of a plan that is incompatible with `sharedNoise`.
+
+    With shared noise each site adds only a part of the differential-privacy noise, and the patients' ε holds only for
+    the sum of the updates. Each message names a setting that would break this, and the remedy.
+    """
     shared = settings_of(plan)
     if shared is None:
         return

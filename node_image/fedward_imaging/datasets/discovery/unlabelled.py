@@ -65,7 +65,10 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
 
 
 def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
-    """Allow scans for prediction to lack channels, unless an unused input image may be a misnamed channel."""
+    """Return the scans to predict, marked so that they may lack channels.
+
+    That is not allowed if an unused image among `inputs` may be a missing channel under a wrong name.
+    """
     scans = [_as_first_channel(scan) for scan in scans]
     # A file whose name has no channel is taken for a scan with all of them.
     used = {volume.path for scan in scans for volume in scan.images.values() if volume.channel is None}
@@ -93,7 +96,7 @@ def group_scans(files: Sequence[Path], channels: Sequence[str]) -> list[Case]:
 
 
 def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
-    """Return the images among a folder's files, without the labels."""
+    """Return the image files among `files`, except those whose name or folder marks them as masks."""
     images = []
     for path in files:
         folders = map(str.lower, folders_of(folder, path))
@@ -224,7 +227,11 @@ def _scans_named_like_masks(folder: Path, files: Sequence[Path], scans: Sequence
 
 
 def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | None]:
-    """Return the path that a file's scan is named after, and the file's channel."""
+    """Split a file's path into the path of its scan and the channel that the file's name gives.
+
+    For example, P1_flair.nii gives (P1, "flair"), and P1_0001.nii gives (P1, 1). If the name gives no channel, the
+    result is the unchanged path and None.
+    """
     stem = stem_of(path.name)
     known = (*channels, *_MODALITIES)
     if channel_name(stem) in known:

@@ -77,7 +77,7 @@ def with_sides(folder: Folder, description: Description) -> Folder:
 
 
 def fold_notices(description: Description) -> tuple[Notice, ...]:
-    """Warn about cross-validation folds of which none is chosen."""
+    """Return a warning if a data set has cross-validation folds, but its dataset.json sets no "validationFold"."""
     has_folds = _lists_folds(description) or (description.folder / _FOLDS).exists()
     if not has_folds or description.fold is not None:
         return ()
@@ -110,7 +110,11 @@ def with_test_scans(folder: Folder, description: Description) -> Folder:
 
 
 def _read_lists(folder: Folder, description: Description) -> dict[str, tuple[set[str], list[str]]]:
-    """Return, for each split list in dataset.json, its known cases and the names of its unlabelled test scans."""
+    """Read the training, validation and test lists of dataset.json, and return two results for each list's key.
+
+    The first holds the names of the listed cases that are in `folder`. The second holds the names of the listed test
+    scans that have no labels.
+    """
     lists = {key: description.document[key] for key in _LIST_SPLITS if description.document.get(key)}
     if TRAINING not in lists and isinstance(named := description.document.get("dataset"), dict):
         # nnU-Net's training list. The key also serves for free descriptions.
@@ -146,7 +150,10 @@ def _read_lists(folder: Folder, description: Description) -> dict[str, tuple[set
 
 
 def _scan_name(path: Path, channels: Sequence[str]) -> str:
-    """Return CASE for CASE/ct.nii.gz, CASE-t1c.nii.gz and CASE_0000.nii.gz."""
+    """Return a scan's name from the path of one of its files, without the channel.
+
+    For example, P1/ct.nii.gz, P1-t1c.nii.gz and P1_0000.nii.gz all give P1.
+    """
     stem = stem_of(path.name)
     if plain_channel(stem) in channels:
         return path.parent.name

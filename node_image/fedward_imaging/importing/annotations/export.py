@@ -1,4 +1,4 @@
-"""Find an export's annotation files, and the picture that each annotation names."""
+"""Find the annotation files in a folder that an annotation tool has exported, and the picture of each annotation."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ _LAST_WORD = re.compile(r"[\W_]+[^\W\d_]{3,}$")
 
 @dataclass(frozen=True, slots=True)
 class Export:
-    """A folder with annotations. Only its own files are read, whatever paths the annotations name."""
+    """A folder that an annotation tool has exported, with its annotation files and all its other files.
+
+    Only files in this folder are read, even if an annotation names a path outside it.
+    """
 
     root: Path
     annotations: Mapping[Path, Tool]
@@ -42,7 +45,9 @@ class Export:
 
 
 def find_export(source: Path) -> Export | None:
-    """Return the annotations in a folder, or the one file that is given; None if there are none, or there is DICOM.
+    """Find the files of annotation tools in `source`, which is a folder or a single annotation file.
+
+    The result is None if there is no such file, or if `source` contains DICOM files.
 
     Raises:
         CannotImportError: the annotations are in a zip archive, or in a format that is not read.

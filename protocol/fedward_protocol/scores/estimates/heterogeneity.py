@@ -37,7 +37,10 @@ def of_means(sites: Iterable[Moments]) -> Variation | None:
 
 
 def of_aucs(sites: Iterable[Histogram]) -> Variation | None:
-    """Return Cochran's Q of the sites' AUCs, with variances at their common mean; None with fewer than two AUCs."""
+    """Return Cochran's Q, which measures how much the sites' AUCs differ; None with fewer than two AUCs.
+
+    Each site's variance is computed as if its true AUC were the weighted mean of all sites' AUCs.
+    """
     parts = [
         (site.auc, effective_cases([site.positive]), effective_cases([site.negative]))
         for site in sites
