@@ -50,7 +50,9 @@ def is_external(job: Job) -> bool:
 
 
 def identifiers(values: Iterable[Any], what: str) -> list[str]:
-    """Return names of cases or patients as text.
+    """Convert the names of cases or patients that a training program gives into strings.
+
+    `what` is what an error message calls `values`.
 
     Raises:
         RefusedError: a name is missing, or has a type whose text may differ after a restart.

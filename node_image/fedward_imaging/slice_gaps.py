@@ -56,7 +56,11 @@ def slices_with(mask: NDArray[np.bool_], axis: int) -> NDArray[np.bool_]:
 
 
 def drawing_axis(mask: NDArray[np.bool_], spacing: Sequence[float]) -> int:
-    """Return the axis along which a mask is made of single slices, or else that along which the scan was sliced."""
+    """Return the axis across whose slices a mask was probably drawn.
+
+    This is the axis along which the scan was sliced, unless the mask's runs of consecutive drawn slices are short along
+    another axis, and shorter than along that one.
+    """
     usual = slicing_axis(spacing)
     runs = [_usual_run(np.flatnonzero(slices_with(mask, axis))) for axis in range(3)]
     return runs.index(min(runs)) if min(runs) < runs[usual] and min(runs) <= _LONGEST_RUN else usual

@@ -91,7 +91,7 @@ class Scores(RootModel[dict[str, dict[str, Score]]]):
 
 
 class Listing(_Stored):
-    """The receipts in a store, newest first, and the names of folders whose receipt cannot be read."""
+    """The records of the models that a site keeps, newest first, and the folders whose record cannot be read."""
 
     models: tuple[Receipt, ...]
     unreadable: tuple[str, ...] = ()

@@ -24,7 +24,7 @@ class Members(BaseModel):
     since: dict[str, int]
 
     def accepts(self, site: str, issued_at: float) -> bool:
-        """Return whether a certificate that was issued at this Unix time belongs to the site's membership."""
+        """Return whether `site` is a member, and had joined by the Unix time when its certificate was issued."""
         return site in self.since and issued_at >= self.since[site]
 
     def message(self) -> pb.Members:

@@ -1,4 +1,4 @@
-"""`python -m fedward_server`."""
+"""The entry point of `python -m fedward_server`, which starts the aggregator."""
 
 import sys
 

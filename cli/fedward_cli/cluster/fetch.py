@@ -86,7 +86,7 @@ def _final_state(job: Object) -> State:
 
 @contextmanager
 def _reader(job: Object, run: Kubectl) -> Iterator[str]:
-    """Run a pod that mounts the job's volume, and return its name."""
+    """Run a pod that mounts the job's volume, yield the pod's name once it is ready, and delete the pod afterwards."""
     name, namespace = job["metadata"]["name"], job["metadata"]["namespace"]
     aggregator = _aggregator_pod(name, namespace, run)
     created = json.loads(run(["create", "-o", "json", "-f", "-"], json.dumps(reader_pod(job, aggregator))))
@@ -229,7 +229,7 @@ def _write(folder: Folder, job: Object, state: State) -> Path:
 
 
 def observations(content: bytes) -> Iterator[pb.Observation]:
-    """Parse length-prefixed observations.
+    """Parse a job's exported history into the aggregator's messages, each of which is preceded by its length.
 
     Raises:
         ClusterError: the last one is incomplete.

@@ -60,9 +60,10 @@ def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
 
 
 def _namespace_of_records(release: str, namespace: str, run: Kubectl) -> str:
-    """Return the namespace of a Helm release's Secrets.
+    """Return the namespace of the Secrets in which Helm records a release.
 
-    Flux's label is read from the operator's Deployment, because a policy that a hook has created lacks it.
+    This is `namespace` if the Secrets are there. Otherwise it is the namespace that Flux names in a label of the site
+    operator's Deployment, if there is such a label.
     """
     if _deployed_records(release, namespace, run):
         return namespace

@@ -75,6 +75,9 @@ def _complete(context: typer.Context, words: Annotated[list[str] | None, typer.A
 
 
 def complete_for_kubectl(app: typer.Typer) -> None:
-    """Complete the words behind `kubectl fedward`; `:0` lets kubectl offer files too."""
+    """Print the shell completions for the command line of `kubectl fedward`, one on each line.
+
+    The last line is `:0`, which tells kubectl that it may offer file names too.
+    """
     for word in (*candidates(typer.main.get_command(app), sys.argv[1:]), ":0"):
         typer.echo(word)

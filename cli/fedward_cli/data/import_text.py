@@ -18,7 +18,7 @@ _SHOWN_STRUCTURES = 12
 
 
 def import_text(report: ImportReport, out: Path) -> str:
-    """Describe a finished import."""
+    """Return the text that `fedward data import` prints at its end: warnings, counts, and the next command to run."""
     changes = ", ".join(f"{count} {change}" for change, count in sorted(report.changes.items()))
     lines = [
         *_findings(report),

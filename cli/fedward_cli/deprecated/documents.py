@@ -1,4 +1,4 @@
-"""The documents that `--output` prints."""
+"""Build the JSON or YAML documents that several commands print with the option `--output`."""
 
 from __future__ import annotations
 

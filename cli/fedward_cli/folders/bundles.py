@@ -1,4 +1,4 @@
-"""Write the folder `bundle`: a delivered model with all that is needed to apply it, to pass on."""
+"""Write the folder `bundle`, which holds a delivered model and what others need to predict with it."""
 
 from __future__ import annotations
 

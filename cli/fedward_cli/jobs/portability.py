@@ -47,7 +47,10 @@ def file_notes(job: JobFile) -> Iterator[str]:
 
 
 def cluster_warnings(job: JobFile) -> Iterator[str]:
-    """Yield what the program needs and a hospital's trainer lacks, as far as its source shows."""
+    """Yield warnings about files, packages and downloads that a job's program needs but would lack at a hospital.
+
+    They are found by reading the program's source.
+    """
     yield from file_notes(job)
     if job.script is None or job.job.spec.image:
         return

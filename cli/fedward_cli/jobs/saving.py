@@ -18,7 +18,7 @@ Client-side apply copies an object into an annotation of at most 256 KiB, and es
 
 
 def save_job(job: JobFile, file: Path) -> str:
-    """Write the job and its code, and return the next steps.
+    """Write a job and its code to `file` as a Kubernetes manifest, and return a text with the commands to run next.
 
     Raises:
         InputError: no hub could run the job.

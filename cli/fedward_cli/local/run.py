@@ -151,9 +151,10 @@ def _check_baselines(job: JobFile) -> None:
 
 
 def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> list[str]:
-    """Show and record the warnings about the sites' data, and record the data's label values.
+    """Show warnings about the sites' data and the job's privacy settings before a local run trains.
 
-    Return the warnings that noise or filters may leave the model little to learn.
+    The warnings about the data, and the data's label values, are stored in the run's folder. Return only the warnings
+    which say that noise or privacy filters may keep the model from learning much.
     """
     found = job.site_data or survey_sites(job, say)
     findings = found.unsolved(plan.training, plan.data.modalities)
@@ -385,7 +386,10 @@ class _Run:
             await asyncio.sleep(_POLL_S)
 
     async def _watch_preparation(self) -> None:
-        """Show the progress until all sites have connected: while they read their cases, the status does not change."""
+        """Redraw the progress at regular intervals while any site has not connected to the aggregator yet.
+
+        Such a site is still reading its cases, which causes no status message that would redraw the progress.
+        """
         while True:
             await asyncio.sleep(_POLL_S)
             if any(not site.last_seen for site in self.history.status.sites):
@@ -525,7 +529,10 @@ def _has_failed(task: _Task) -> bool:
 
 
 async def _stop(*tasks: asyncio.Future[Any]) -> None:
-    """Cancel tasks and wait for them; a second cancel would kill a process that is stopping."""
+    """Cancel tasks, and wait until they have ended.
+
+    A task that is already being cancelled is not cancelled again, because that would kill its stopping process.
+    """
     for task in tasks:
         if not (isinstance(task, asyncio.Task) and task.cancelling()):
             task.cancel()

@@ -116,7 +116,10 @@ class Arms:
 
 
 def compare(result: Result, baselines: Baselines | None, metric: str) -> list[Arms]:
-    """Return each site's local, federated and central score, preceded by the mean over the sites with all three."""
+    """Return each site's `metric` for three models: trained alone, trained in the federation, and on pooled data.
+
+    If any sites have all three scores, the mean over these sites comes first. The result is empty without `baselines`.
+    """
     if baselines is None:
         return []
 

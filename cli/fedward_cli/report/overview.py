@@ -41,7 +41,11 @@ def footnote(split: SplitScores) -> str:
 
 
 def comparison_note(split: SplitScores, result: Result) -> str:
-    """Return which site had the fewest training cases, and how long the sites trained alone; empty if none did."""
+    """Return a note for the report's comparison of the federated model with the models that sites trained alone.
+
+    It says how long the sites trained alone, and names the site with the fewest training cases if there is a single
+    one. It is empty if there is no such comparison.
+    """
     if not split.gains():
         return ""
     trained = sorted((site for site in result.sites if site.training_cases), key=lambda site: site.training_cases)

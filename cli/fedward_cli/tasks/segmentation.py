@@ -1,4 +1,4 @@
-"""What the commands do for a segmentation."""
+"""The parts of the CLI that are specific to segmentation, such as describing a job and writing its bundle."""
 
 from __future__ import annotations
 

@@ -61,7 +61,10 @@ def scores(result: Result, folder: Path) -> Iterator[str]:
 
 
 def problems(result: Result, folder: Path) -> Iterator[str]:
-    """Yield a run's findings, and how to go on if it has not completed."""
+    """Yield the lines with a run's errors, warnings and notes.
+
+    A last line says how to resume a stopped run, or where the logs of a failed run are.
+    """
     for finding in findings_of(result, folder):
         yield f"{finding.severity}: {finding} [{finding.code}]"
         if finding.severity != "note" or finding.code == LABELS_CONTRADICTED:

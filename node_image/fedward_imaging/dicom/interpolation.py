@@ -22,7 +22,10 @@ def is_same_grid(first: Grid, second: Grid) -> bool:
 
 
 def straighten(values: NDArray[Any], layout: Layout, background: float) -> NDArray[Any]:
-    """Move tilted or uneven slices (columns, rows, slices) to their grid, keeping their type."""
+    """Interpolate tilted or unevenly spaced slices (columns, rows, slices) onto the regular grid of `layout`.
+
+    The dtype is kept, and pixels outside a slice get the value `background`.
+    """
 
     @lru_cache(maxsize=2)
     def shifted(index: int) -> NDArray[np.float32]:

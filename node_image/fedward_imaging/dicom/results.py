@@ -71,7 +71,7 @@ def files_by_series(slices: Iterable[Slice]) -> dict[str, list[Dataset]]:
 
 
 def frame_of_reference(stack: Stack) -> str:
-    """Return the scan's frame of reference, or one that is derived from its series."""
+    """Return a scan's FrameOfReferenceUID. If the scan has none, derive one from the UID of its series."""
     info = stack.series.info
     return info.frame_of_reference or derived_uid(f"frame {info.series_uid}".encode())
 

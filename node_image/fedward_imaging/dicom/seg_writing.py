@@ -37,7 +37,7 @@ _TISSUE = ("85756007", "SCT", "Tissue")
 class _Bits:
     """Packs binary masks, frame by frame, into the pixel data of a DICOM-SEG, with one bit for each pixel.
 
-    Frames are not padded to whole bytes, as the DICOM standard requires.
+    The DICOM standard requires that frames follow each other without padding, so a frame may start within a byte.
     """
 
     def __init__(self) -> None:
@@ -55,7 +55,10 @@ class _Bits:
 
 
 def write_seg(path: Path, stack: Stack, masks: Iterable[tuple[str, NDArray[np.bool_]]], algorithm: Algorithm) -> None:
-    """Write one segment for each name and mask (X, Y, Z) on the stack's grid. Masks may overlap or be empty."""
+    """Write a DICOM-SEG file for the scan `stack`, with a segment for each name and mask (X, Y, Z) in `masks`.
+
+    The masks lie on the scan's grid, and may overlap or be empty.
+    """
     segments = []
     frames = []
     bits = _Bits()
@@ -183,7 +186,10 @@ def _segment(number: int, name: str, algorithm: Algorithm) -> Dataset:
 
 
 def _colour(number: int) -> list[int]:
-    """Return CIELab in 16 bits; the golden angle keeps the hues of any number of segments apart."""
+    """Return the display colour of the segment with this number, as DICOM's three 16-bit CIELab values.
+
+    The hue advances by the golden angle from one segment to the next, so that any number of segments differ in colour.
+    """
     hue = math.radians(30 + 137.5 * (number - 1))
     return [round(0.65 * 0xFFFF), *(round((128 + 55 * part) * 257) for part in (math.cos(hue), math.sin(hue)))]
 

@@ -22,7 +22,10 @@ class Box(NamedTuple):
 
 
 def image_box(file: Attributes) -> Box | None:
-    """Return the box around all image regions; None if there is none, or if the picture has since been resized."""
+    """Return the box around the parts of an ultrasound picture that its DICOM header marks as 2D images.
+
+    The result is None if there is no such part, if one has invalid corners, or if one reaches beyond the picture.
+    """
     if is_resized(file):
         return None
     boxes = []
@@ -38,7 +41,11 @@ def image_box(file: Attributes) -> Box | None:
 
 
 def pixel_spacing(file: Attributes) -> tuple[float, ...]:
-    """Return the millimetres between rows and between columns, if all image regions agree in them."""
+    """Return the millimetres between the rows and between the columns of an ultrasound picture.
+
+    The DICOM header gives them for each region of the picture. The result is empty if the 2D image regions give none,
+    or disagree.
+    """
     sizes = [
         (10 * abs(region.number("PhysicalDeltaY") or 0), 10 * abs(region.number("PhysicalDeltaX") or 0))
         for region in _image_regions(file)
@@ -50,7 +57,10 @@ def pixel_spacing(file: Attributes) -> tuple[float, ...]:
 
 
 def is_resized(file: Attributes) -> bool:
-    """Return whether an image region reaches beyond the picture. An enlarged picture cannot be recognised."""
+    """Return whether an ultrasound picture was made smaller after its DICOM header was written.
+
+    This shows in an image region of the header that reaches beyond the picture. Enlarging leaves no such trace.
+    """
     # Scanners differ in whether the last pixel belongs to the region.
     return any(
         region.integer("RegionLocationMaxX1") > file.integer("Columns")

@@ -1,4 +1,4 @@
-"""Read the voxels of a stack, in their physical unit and on a rectangular grid."""
+"""Read DICOM slices into a volume, with values in their physical unit and on a rectangular grid."""
 
 from __future__ import annotations
 
@@ -44,7 +44,9 @@ class Volume:
 
 
 def read_volume(stack: Stack, *, suv: bool = True) -> Volume:
-    """Decode and rescale a stack, and correct tilt and uneven gaps.
+    """Decode the DICOM slices of one scan into a volume, rescale its values, and correct tilt and uneven slice gaps.
+
+    With `suv`, a PET is converted to standardised uptake values.
 
     Raises:
         DicomError: a file is damaged, or a PET cannot be converted although `suv` is set.
@@ -134,7 +136,10 @@ def _unit(stack: Stack, suv: bool) -> tuple[str, list[float], tuple[str, ...]]:
 
 
 def _decode(stack: Stack) -> Iterator[tuple[int, NDArray[Any]]]:
-    """Yield each slice's index and stored values, reading each file once and forwards."""
+    """Yield the position in `stack` and the raw pixel values of each DICOM slice.
+
+    Each file is read only once, with its frames in ascending order.
+    """
     files: dict[Source, list[int]] = defaultdict(list)
     for index, each in sorted(enumerate(stack.slices), key=lambda pair: pair[1].frame.index):
         files[each.header.source].append(index)

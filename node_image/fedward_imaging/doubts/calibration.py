@@ -57,7 +57,7 @@ class Calibration(Generic[T]):
     Args:
         plan: the job.
         cases: the site's cases of all splits. Test cases are not used.
-        slices_of: reads a case as `ScanFeatures` takes it.
+        slices_of: reads a case's slices for the encoder that computes the features.
         min_cases: the fewest patients that a profile may describe, from the hospital's policy.
     """
 

@@ -26,7 +26,10 @@ _ERASED = {"erased": 1}
 
 
 def state_folders(place: Path) -> list[Path]:
-    """Return the data sets' folders in the import state at `place`, which may itself be such a folder."""
+    """Return the folders in which DICOM imports keep their records, one for each data set.
+
+    `place` is either such a folder or the parent of such folders.
+    """
     return sorted(path.parent for pattern in (RECORDS, f"*/{RECORDS}") for path in place.glob(pattern))
 
 

@@ -33,8 +33,8 @@ class ImportReport:
         problems: what should have been imported and was not.
         notes: what was imported and deserves a look.
         unused: what was left out on purpose.
-        failed_series: the keys and UIDs of the series that fit a channel and gave no case.
-        unmapped: the number of cases with each structure that is no label.
+        failed_series: the keys and UIDs of the series that match a channel's rule but gave no imported case.
+        unmapped: for each SEG or RTSTRUCT structure that is mapped to no label, the number of cases that have it.
         changes: the number of cases that were added, updated, unchanged or removed.
         labelled, unlabelled, patients: the numbers of labelled cases, unlabelled cases and patients in the data set.
         classes: for each target, the number of cases of each class; "" is unknown.

@@ -43,7 +43,7 @@ class Grid:
 
     @property
     def ras_affine(self) -> Affine:
-        """The affine of what `to_ras` returns."""
+        """The affine of the voxels after they have been flipped and transposed to the closest RAS axes."""
         affine: Affine = self.affine @ _orientations.inv_ornt_aff(self._orientation(), self.shape)
         return affine
 
@@ -65,11 +65,14 @@ class Grid:
         return not np.allclose(np.abs(self.affine), np.eye(4))
 
     def to_ras(self, values: NDArray[Any]) -> NDArray[Any]:
-        """Return a view on the closest RAS axes. A single slice has Z = 1, whatever its plane."""
+        """Return a view of `values`, which lie on this grid, flipped and transposed to the closest RAS axes.
+
+        A single slice has Z = 1, whatever its plane.
+        """
         return np.asarray(_orientations.apply_orientation(values, self._orientation()))
 
     def from_ras(self, values: NDArray[Any]) -> NDArray[Any]:
-        """Undo `to_ras`."""
+        """Flip and transpose `values` from the closest RAS axes back to the file's own axes."""
         back = _orientations.ornt_transform(_orientations.axcodes2ornt("RAS"), self._orientation())
         return np.asarray(_orientations.apply_orientation(values, back))
 

@@ -192,7 +192,11 @@ class _Merge(nn.Module):
 
 
 def _normalised(convolution: nn.Conv2d, norm: ScaledBatchNorm2d, features: torch.Tensor) -> torch.Tensor:
-    """Convolve and normalise. Fixed statistics are folded into the kernel, which saves a sixth of a training step."""
+    """Apply a convolution and then a batch normalisation to `features`.
+
+    If the normalisation uses its running statistics, it is folded into the convolution's kernel and bias, which saves a
+    sixth of a training step.
+    """
     if norm.training:
         normalised: torch.Tensor = norm(convolution(features))
         return normalised

@@ -157,9 +157,10 @@ def forward(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch
 
 
 def supervised_logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> list[torch.Tensor]:
-    """Return the logits of `forward`, and with deep supervision those of each lower stage, at its own resolution.
+    """Return the network's logits at full resolution, followed by those of any deep-supervision heads.
 
-    DynUNet's own forward pass would enlarge them all, which multiplies the memory of the loss.
+    Each head's logits keep their lower resolution. DynUNet's own forward pass would enlarge them all, which multiplies
+    the memory that the loss needs.
     """
     if not (isinstance(network, nets.DynUNet) and network.deep_supervision):
         return [forward(network, images, plan)]

@@ -87,12 +87,14 @@ class Samples:
         return replace(self, images=images, labels=labels, parts=parts)
 
     def pin_memory(self) -> Samples:
-        """Return a copy that a GPU can read by itself. A DataLoader calls this in a thread of its own."""
+        """Return a copy in pinned memory, for fast transfer to a GPU. A DataLoader calls this in its own thread."""
         return self.with_tensors([each.pin_memory() for each in self.tensors()])
 
 
 class Sampler(torch.utils.data.Dataset[Samples]):
-    """Draws the crops of a list of indices.
+    """A PyTorch data set that chooses random training crops, and reads the voxels that are needed to make them.
+
+    It is indexed with a list of pairs, each of a case's position in `cases` and the random seed for one crop.
 
     Args:
         cases: the prepared cases to crop from.

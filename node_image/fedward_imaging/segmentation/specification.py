@@ -47,7 +47,11 @@ def slice_plane(plan: Plan) -> list[int]:
 
 
 def network_arguments(plan: Plan) -> dict[str, Any]:
-    """Return the job's arguments of the network, and those that follow from its data and patch."""
+    """Return the keyword arguments with which the job's network is constructed.
+
+    The numbers of dimensions and channels, and UNETR's image size, follow from the job's data and patch. The job's
+    `model.network.args` adds to these or overrides them.
+    """
     network = plan.model.network or Network()
     implied: dict[str, Any] = {
         "spatial_dims": len(plan.training.patch),

@@ -73,7 +73,7 @@ class Shape:
     Attributes:
         is_one_piece: whether the label is one connected component, apart from specks.
         thickness: mean length of a straight line through it, in millimetres, along the finest axes.
-        kept_dice: the Dice of the mask with itself after downsampling those axes by each of `COARSENINGS`.
+        kept_dice: the Dice between the mask and a copy downsampled along those axes, for each of several factors.
     """
 
     is_one_piece: bool
@@ -88,7 +88,7 @@ class Measurement:
     Attributes:
         extent: the size of the bounding box of the non-zero voxels.
         nonzero_fraction: share of the scan in that box.
-        overlapping: whether labels share more voxels than organs that touch.
+        overlapping: whether labels overlap by more voxels than the masks of two touching organs would.
         voxels: the number of voxels of each label (labels).
         centres: mean position of each label (labels, 3).
         spreads: standard deviation of each label's voxel positions (labels, 3).
@@ -173,7 +173,11 @@ def _nonzero_box(image: NDArray[np.float32]) -> NDArray[np.int64]:
 
 
 def _moments(scan: Scan, labels: Sequence[str]) -> NDArray[np.float64]:
-    """Sum the voxel indices of each label to the powers 0, 1 and 2: (labels, powers, axes)."""
+    """Return the sums from which each label's size, centre and spread are computed, as (labels, 3, axes).
+
+    For each axis, the three sums are the label's number of voxels, the sum of their indices, and the sum of the squared
+    indices.
+    """
     by_value = {}
     for value, box in enumerate(ndimage.find_objects(scan.labels), 1):
         if box is not None:

@@ -18,7 +18,10 @@ _REFUSALS: dict[Kind, str] = {
 
 
 def needs_volumes(plan: Plan) -> bool:
-    """Return whether the model cannot be applied to a 2D image: its patch is thick, or it cuts scans into slices."""
+    """Return whether the job's model takes only volumes, and no 2D images.
+
+    That is so if its patch is several slices thick, or if its network goes through a volume slice by slice.
+    """
     patch = plan.training.patch
     network = plan.model.network or Network()
     if network.slice_axis(len(patch)) is not None:

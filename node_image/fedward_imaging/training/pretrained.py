@@ -72,7 +72,10 @@ def _download(weights: PretrainedWeights, *, only_cached: bool) -> Path:
 
 
 def _connection_problem(weights: PretrainedWeights) -> str | None:
-    """Send one request, and return why it got no answer. Behind a silent firewall, a download retries for minutes."""
+    """Send one request for the weights to Hugging Face, and return why it got no answer; None if it got one.
+
+    This fails quickly behind a firewall that drops packets, where a download would retry for minutes.
+    """
     from huggingface_hub import constants, get_hf_file_metadata, hf_hub_url
     from huggingface_hub.errors import HfHubHTTPError
 

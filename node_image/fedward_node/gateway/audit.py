@@ -222,11 +222,11 @@ def wait_for_writer(folder: Path) -> None:
 
 
 def verify(folder: Path, head: str | None = None) -> Verdict:
-    """Check a log from its first record to its last.
+    """Check the audit log in `folder` from its first record to its last.
 
     This finds records that were altered, removed, added or moved. The files alone cannot show that records were cut off
-    the end, or that the whole log was rewritten: note the head where the site's administrators cannot write, and pass
-    it here later. A log that has grown since still contains it.
+    the end, or that the whole log was rewritten. To detect that too, keep the SHA-256 of the last record where the
+    site's administrators cannot change it, and later pass it as `head`. The log must then still contain that record.
 
     Raises:
         OSError: a file cannot be read.
@@ -380,10 +380,10 @@ def _refusing_errors() -> Iterator[None]:
 
 
 class JobAudit:
-    """Writes records about jobs.
+    """Writes records to the audit log, adding to each the job, attempt and data set that it is about.
 
     Args:
-        append: as `AuditLog.append`.
+        append: writes one record to the audit log, given its event and facts.
         written: called after each record.
     """
 
@@ -413,11 +413,11 @@ class JobAudit:
 
 
 class OperatorAudit:
-    """Writes the events of the site's operator, each one once.
+    """Writes the events that the site's operator reports to the audit log, skipping those that it already holds.
 
     Args:
         folder: has an empty file for each event that was written.
-        append: as `AuditLog.append`.
+        append: writes one record to the audit log, given its event and facts.
     """
 
     def __init__(self, folder: Path, append: Callable[[str, Mapping[str, JsonValue]], None]) -> None:

@@ -25,10 +25,7 @@ PROGRESS_BURST = 40
 
 
 class Rule(Enum):
-    """How the gateway keeps a trainer from using a field of a message to smuggle data out of the hospital.
-
-    These are the ways for fields that are not written to the audit log.
-    """
+    """How the gateway keeps a trainer from smuggling data out of the site in a message field that is not audited."""
 
     CHOSEN = "the gateway chooses the value, or checks it against the job token"
     BOUNDED = "the trainer chooses among few values, at a limited rate"
@@ -137,10 +134,10 @@ class Allowance:
         has_gains: sums of the score differences to a model that the site trained alone leave with the test.
         most_classes: a classifier with more classes releases no histograms.
         exports: the measurements of the trainer's speed and hardware that may leave.
-        noise: the guarantee of the scores, which then leave only as noisy sums; None if they are exact.
+        noise: the differential privacy of the scores, which then leave only as noisy sums; None if they are exact.
         has_scores: false if the policy requires noise that the job lacks.
         subgroups: the job's subgroup columns, such as sex, that the policy allows, each with the job's values.
-        has_label_check: a code and means from the check of labels leave with the scores.
+        has_label_check: a summary of how well the site's labels agree with the model leaves with the scores.
         has_crash_place: the type of an exception, and a file and a line of the job's code, leave with a failure.
     """
 
@@ -173,7 +170,7 @@ class Allowance:
         crash_place: bool = False,
         has_budget: bool = False,
     ) -> Allowance:
-        """Combine a job with the settings of a site's policy."""
+        """Work out what may leave `site` in this job. The keyword arguments are the settings of the site's policy."""
         limits = limits or EvaluationLimits()
         most_metrics = plan.evaluation.most_metrics
         # With DP-SGD the load of the GPU depends on the sizes of the batches, which are secret.
@@ -207,7 +204,7 @@ class Allowance:
 
     @classmethod
     def of_token(cls, token: JobToken, plan: Plan) -> Allowance:
-        """Combine a job with the settings that its token carries."""
+        """Work out what may leave a site in this job, from the policy settings that the job token carries."""
         return cls.of(
             plan,
             token.site,

@@ -85,7 +85,10 @@ class Update:
         return self.values[first + start : first + stop]
 
     def check_finite(self) -> None:
-        """Refuse NaN and infinity: comparisons with NaN are false, so filters would let it pass."""
+        """Raise RefusedError if the update contains NaN or infinity.
+
+        The filters would let NaN pass, because every comparison with it is false.
+        """
         for name, place in self.tensors.items():
             if not all(np.isfinite(block).all() for block in _blocks(self.values[place])):
                 raise RefusedError(Reason.FILTER_FAILED, f"{name} contains NaN or infinity")
@@ -152,9 +155,10 @@ def norm_clip(rule: NormClip | GaussianNoise, update: Update, _: Random) -> None
 
 
 def gaussian_noise(rule: GaussianNoise, update: Update, random: Random) -> Guarantee:
-    """Clip the norm and add normal noise of `multiplier` × `max_norm` to each value.
+    """Clip the update's L2 norm to `max_norm`, and add Gaussian noise of `multiplier` × `max_norm` to each value.
 
-    The guarantee holds for any two updates: they lie at most 2 × `max_norm` apart.
+    Return the resulting differential-privacy guarantee. It covers replacing the update by any other one, because two
+    clipped updates lie at most 2 × `max_norm` apart.
     """
     norm_clip(rule, update, random)
     for block in update.blocks():
@@ -239,16 +243,16 @@ _FILTERS: Mapping[type, Callable[[Any, Update, Random], Guarantee | None]] = {
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """A filtered update that may leave.
+    """Describes the file of an update that has passed the privacy filters and may leave the site.
 
     Attributes:
         digest: SHA-256 of its file, in hexadecimal.
         nbytes: length of its file.
         filters: names of the filters, in order.
-        cost: the privacy cost to charge to the ledger; None if no filter gives a guarantee.
-        epsilon: the ε of this update; 0 if there is no guarantee.
+        cost: the privacy cost to charge to the ledger; None if no filter gives differential privacy.
+        epsilon: the ε of this update; 0 without differential privacy.
         delta: the δ at which `epsilon` holds.
-        meaningful: whether there is a guarantee with an ε that protects anyone.
+        meaningful: whether the update has differential privacy with an ε that is small enough to protect anyone.
         seconds: how long filtering took.
         masked_samples: the masked number of training cases, with secure aggregation.
         nbytes_in: length of a whole update in fp32. That of the trainer's file would reveal how many values changed.

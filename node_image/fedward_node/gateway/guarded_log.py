@@ -83,7 +83,7 @@ def explain_damage(cause: str) -> str:
 
 @contextmanager
 def paused_gateway(paths: Paths) -> Iterator[None]:
-    """Make the gateway close its log until the block ends or this process dies.
+    """Make the running gateway close its audit log until the `with` block ends or this process dies.
 
     Raises:
         OSError: the gateway does not react, or the state cannot be written.
@@ -117,7 +117,7 @@ class GuardedLog:
         self._refreshing = Lock()
 
     def append(self, event: str, facts: Mapping[str, JsonValue]) -> None:
-        """Write a record, as `AuditLog.append` does."""
+        """Write a record to the audit log. Raise RefusedError if the log is closed or cannot be written."""
         if (log := self._log) is None:
             raise RefusedError(Reason.AUDIT_FAILED, self.obstacle or "")
         log.append(event, facts)
@@ -176,9 +176,12 @@ class GuardedLog:
         self.obstacle, self._retry_at = None, math.inf
 
     def _catch_up(self, ledger: Ledger, installation: Installation) -> dict[str, JsonValue] | None:
-        """Charge the rounds that the ledger lost under an earlier release; None if a person has to settle them.
+        """Add to the privacy ledger the ε of rounds that the audit log shows, but that an earlier release lost from it.
 
-        Such a site went on sending, so an upgrade must not stop it. Its budgets then refuse what they do not cover.
+        Return a description of what was added. Return None and add nothing if the loss did not happen under an earlier
+        release, or if the log or the ledger has another fault; an administrator must then repair it.
+
+        The earlier release went on sending updates after such a loss, so an upgrade must not stop the site.
         """
         folder = self._paths.audit
         has_other_obstacle = any(find_obstacles(ledger, folder, installation, 0))

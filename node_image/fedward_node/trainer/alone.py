@@ -46,7 +46,7 @@ class _Progress:
 
 @dataclass(frozen=True, slots=True)
 class Selected:
-    """The best model of a training without a federation, and the seconds that this process has trained."""
+    """The best model that a site has trained alone, with its round and the seconds that this process spent training."""
 
     round: int
     model: Path

@@ -230,7 +230,10 @@ class _PartDigest:
 
 
 def _reopen(path: Path) -> Path:
-    """Return the partial file of a download. A complete model is moved there to be checked for damage again."""
+    """Return the path of the temporary file into which the model for `path` is downloaded.
+
+    If `path` already exists, it is moved to that temporary file, so that it is checked for damage like a new download.
+    """
     part = part_of(path)
     if path.exists():
         path.replace(part)

@@ -53,7 +53,10 @@ class Aggregators:
             self._streams[key] = (uid, attempt), asyncio.create_task(self._observe(key, uid, attempt))
 
     def has_members(self, key: Key, since: Mapping[str, int]) -> bool:
-        """Return whether the aggregator that is observed has confirmed these members."""
+        """Return whether a job's aggregator has confirmed this list of member sites.
+
+        `since` gives the Unix time at which each of these sites joined the federation.
+        """
         return self._members.get(key) == since
 
     async def dismiss(self, key: Key, uid: str, sites: frozenset[str], members: Members | None = None) -> None:

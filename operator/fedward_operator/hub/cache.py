@@ -130,9 +130,10 @@ class AccountView:
     """The ServiceAccount of a site that has joined.
 
     Attributes:
-        joined: in Unix seconds; the site's earlier certificates are invalid.
+        joined: when the site joined, in Unix seconds. Its certificates from before that time are invalid.
         owner: the uid of its FederatedSite; empty until the operator has set it.
-        is_of_a_chart: it is a site operator's own account, which has the same name, in a cluster with both roles.
+        is_of_a_chart: this is instead the ServiceAccount that a site's Helm chart creates for its operator. That has
+            the same name, which matters in a cluster that is both hub and site.
     """
 
     uid: str
@@ -141,7 +142,10 @@ class AccountView:
     is_of_a_chart: bool
 
     def may_belong_to(self, site: SiteView) -> bool:
-        """Return False if the account is left over from a deleted site of the same name."""
+        """Return whether this ServiceAccount is owned by `site`, or has no owner yet.
+
+        Otherwise it is left over from a deleted site of the same name.
+        """
         return self.owner in ("", site.uid)
 
 
@@ -312,7 +316,10 @@ def _view_plan(item: Mapping[str, Any]) -> ChildView:
 
 
 def view_secret(item: Mapping[str, Any]) -> ChildView:
-    """Reduce a certificate's Secret to when it is renewed, and to the CAs and members that it was written for."""
+    """Reduce the Secret of a job's certificate to the fields that are cached.
+
+    These include two annotations: when to renew the certificate, and which CAs and member sites it was written for.
+    """
     annotations = item["metadata"].get("annotations") or {}
     return view_child(item, (annotations.get(naming.RENEW_AFTER, ""), annotations.get(naming.AUTHORITY, "")))
 
@@ -323,7 +330,7 @@ def service_content(spec: Mapping[str, Any]) -> object:
 
 
 def network_policy_hash(spec: Mapping[str, Any]) -> str:
-    """Return a hash of all that a NetworkPolicy allows; the API server may drop empty lists."""
+    """Return a hash of a NetworkPolicy's spec. Empty fields are ignored, because the API server may drop them."""
     present = {name: value for name, value in spec.items() if value}
     return hashlib.sha256(json.dumps(present, sort_keys=True).encode()).hexdigest()
 

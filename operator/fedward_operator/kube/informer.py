@@ -75,9 +75,10 @@ class Cache(Generic[View]):
         return dict(self._versions)
 
     def put(self, item: Object, outdated: Mapping[Key, int] | None = None) -> None:
-        """Store an object, unless a newer version is cached.
+        """Store an object, unless the same or a newer resource version of it is cached.
 
-        `outdated` is the result of `versions` from before a listing. Those versions never count as newer.
+        `outdated` has the resource versions that were cached before the objects were listed anew. Such a version is
+        replaced even by a lower one, as is needed after a restore of etcd.
         """
         key, version = key_of(item), int(item["metadata"]["resourceVersion"])
         known = self._versions.get(key, -1)
@@ -127,7 +128,9 @@ class Cache(Generic[View]):
 
 
 class Informer:
-    """Keeps one cache current, or the part of it that is in one namespace.
+    """Keeps a cache of Kubernetes objects current by listing and watching them, in one namespace or in all.
+
+    An informer is optional (`is_optional`) if the operator can work without the permission to list its objects.
 
     Attributes:
         synced: set once everything has been listed, or once an optional informer has been refused.

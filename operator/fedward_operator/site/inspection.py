@@ -47,7 +47,7 @@ class ObservedDatasets:
         before: the result of each dataset's last inspection.
         pods, not_created: each Job's pods, and why one could not be created, by the Job's uid.
         in_use: the names of the datasets that running trainers use.
-        is_isolated: every NetworkPolicy that allows inspection pods traffic has been accepted by the hospital.
+        is_isolated: the hospital has accepted every NetworkPolicy that allows traffic of the inspection pods.
     """
 
     datasets: Sequence[Dataset]

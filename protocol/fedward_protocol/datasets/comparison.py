@@ -258,7 +258,11 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
 
 
 def _differ_strongly(first: tuple[int, int], second: tuple[int, int]) -> bool:
-    """Compare two shares, each as cases and total, by their odds ratio with Haldane's correction and Woolf's error."""
+    """Return whether the first proportion is much larger than the second, and by more than chance explains.
+
+    Each is given as a count and a total. The test uses their odds ratio, with Haldane's correction and Woolf's standard
+    error.
+    """
     cells = [count + 0.5 for cases, total in (first, second) for count in (cases, total - cases)]
     log_ratio = math.log(cells[0] / cells[1]) - math.log(cells[2] / cells[3])
     error = math.sqrt(sum(1 / cell for cell in cells))

@@ -1,7 +1,9 @@
-"""Patches: packed files that turn one global model into the next, bit for bit.
+"""Write and apply deltas, the files that turn one global model into the next, bit for bit.
 
-An exact patch holds the XOR of the two models. In a job with bf16 or int8 a patch holds their rounded difference, and
-the next model is defined as the result of applying it, at the hub as at the sites.
+The names in the code call a delta a "patch".
+
+A lossless delta holds the XOR of the two models. In a job with the encoding bf16 or int8, a delta holds their rounded
+difference, and the next model is defined as the result of applying it, at the hub as at the sites.
 """
 
 from __future__ import annotations
@@ -19,14 +21,14 @@ from fedward_protocol.plan import Encoding
 from fedward_protocol.tensors import TensorFile, Values, blocks, writing
 
 MOST_CHANGED = 0.8
-"""If a larger share of the model's values has changed, sites download the whole model instead of a lossless patch."""
+"""If a larger share of the model's values has changed, sites download the whole model instead of a lossless delta."""
 
 _SAMPLE = 251
-"""The number of values that are sampled from each tensor to estimate the size of a patch."""
+"""The number of values that are sampled from each tensor to estimate the size of a delta."""
 
 
 def is_rounded(encoding: Encoding) -> bool:
-    """Return whether a job with this encoding rounds the changes of the global model."""
+    """Return whether a job with this encoding rounds its deltas, the changes of the global model in each round."""
     return encoding in ("bf16", "int8")
 
 
@@ -54,9 +56,9 @@ def changed_share(before: TensorFile, after: TensorFile) -> float:
 
 
 def write_patch(path: Path, before: TensorFile, after: TensorFile, encoding: Encoding) -> FileDigest:
-    """Write a file with the change from the model `before` to `after`, durably, and return the file's digest.
+    """Write the delta from the model `before` to `after` durably to a file, and return the file's digest.
 
-    The change is the rounded difference if `encoding` is bf16 or int8, and otherwise the lossless XOR.
+    The delta is the rounded difference if `encoding` is bf16 or int8, and otherwise the lossless XOR.
 
     Raises:
         RefusedError: STORAGE_FULL.
@@ -68,7 +70,9 @@ def write_patch(path: Path, before: TensorFile, after: TensorFile, encoding: Enc
 
 
 def apply_patches(base: Path, patches: Sequence[Path], out: Path, encoding: Encoding) -> FileDigest:
-    """Apply the patches of successive rounds to a model in one pass. The caller compares the result's digest.
+    """Apply the deltas of successive rounds to the model `base` in one pass, and write the result to `out`.
+
+    Return the digest of `out`, which the caller must compare with that of the expected model.
 
     Raises:
         RefusedError: MALFORMED, WRONG_SHAPE or STORAGE_FULL.

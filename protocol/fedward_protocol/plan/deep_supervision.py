@@ -1,4 +1,7 @@
-"""The further output layers of a DynUNet with deep supervision. They stay at a site if its output layer does."""
+"""Extend a filter that keeps a DynUNet's output layer at the site to the network's deep-supervision heads.
+
+These heads are the additional output layers at lower resolutions.
+"""
 
 from __future__ import annotations
 

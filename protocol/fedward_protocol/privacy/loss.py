@@ -99,7 +99,10 @@ def held_out_loss(plan: Plan) -> Loss | None:
 
 
 def loss_of_updates(releases: Sequence[tuple[float, float]]) -> Loss | None:
-    """Compose the (ε, δ) that a gateway stated for each update; return None if any update has no guarantee."""
+    """Return the total privacy loss of several updates, from the (ε, δ) that a gateway stated for each.
+
+    The result is None if there is no update, or if any was sent without differential privacy.
+    """
     if not releases or not all(epsilon > 0 and delta < 1 for epsilon, delta in releases):
         return None
     largest_delta = max(delta for _, delta in releases)

@@ -18,5 +18,5 @@ def is_brats(regions: Iterable[str]) -> bool:
 
 
 def spelt_out(regions: Sequence[str]) -> list[str]:
-    """Return the names of a job's regions for people."""
+    """Return the region names to show to people, with BraTS abbreviations such as "wt" written out."""
     return [NAMES[region] for region in regions] if is_brats(regions) else list(regions)

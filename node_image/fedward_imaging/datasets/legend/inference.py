@@ -55,7 +55,9 @@ class Reading:
 
 
 def infer(summaries: Summaries) -> Reading:
-    """Return one label for each value or colour that the masks use, or a single label if the values number objects.
+    """Infer a data set's labels from the values or colours that occur in its masks.
+
+    Each value or colour becomes a label. If the values only number the objects in each mask, they form a single label.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if most files are no masks.

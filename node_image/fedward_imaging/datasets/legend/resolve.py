@@ -31,7 +31,9 @@ _NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that 
 
 
 def with_legend(folder: Folder, description: Description, files: Sequence[Path]) -> Folder:
-    """Give each label map its legend. If the data set has no labels yet, take them from its label maps.
+    """Return the data set with a legend for each label map, which says what label each value or colour stands for.
+
+    If the data set has no labels yet, they are taken from an annotation tool's label files or from the label maps.
 
     Args:
         folder: the cases, with the labels that dataset.json, the layout or the names of masks give, if any.
@@ -39,7 +41,7 @@ def with_legend(folder: Folder, description: Description, files: Sequence[Path])
         files: all files of the data set.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if the files are no masks, or a tool's list cannot be followed.
+        RefusedError: DATASET_FORMAT_UNKNOWN if the files are no masks, or a tool's label file cannot be used.
     """
     paths = [case.label.path for case in folder.cases if case.label]
     if not paths or (not folder.labels and folder.format in LISTED_FORMATS):

@@ -162,9 +162,10 @@ class _CaseColumns:
         return all(map(frozenset.issubset, self.found(column), self.found(self.patient)))
 
     def _of_other_scans(self, files: Sequence[int]) -> list[int]:
-        """Return those of the columns `files` whose cells mostly name scans that no column chosen before them names.
+        """Return those of the table's columns `files` that each name a different set of scans.
 
-        Several results mean that a row describes several scans, for example in a column for each eye.
+        The columns are taken in order. One is skipped if it names no scan, or if a column that was already taken names
+        at least half of its scans. Several results mean that a row describes several scans, such as one for each eye.
         """
         chosen: dict[int, frozenset[int]] = {}
         for column in files:

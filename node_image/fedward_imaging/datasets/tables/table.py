@@ -172,7 +172,7 @@ def _best_header(first_rows: Sequence[Row], is_known: Callable[[str], bool]) -> 
 
 
 def _first_rows(text: str, delimiter: str) -> list[Row]:
-    """Read the start of a file, whose delimiter is not known yet."""
+    """Parse the first lines of a CSV text with a candidate `delimiter`, stopping silently at a syntax error."""
     start = "".join(io.StringIO(text, newline="").readlines()[: 2 * _MOST_LINES_ABOVE_HEADER])
     reader = csv.reader(io.StringIO(start, newline=""), delimiter=delimiter, skipinitialspace=True)
     rows = []

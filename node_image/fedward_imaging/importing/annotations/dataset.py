@@ -1,4 +1,7 @@
-"""Complete an imported folder of pictures and masks: apply its opt-outs, and declare its pairs."""
+"""Finish a data set that was imported from an annotation tool.
+
+This removes the patients who have opted out, and declares which mask belongs to which picture.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +82,7 @@ def remove_withdrawn(
 def _with_patients_of(path: Path, folder: Path, cases: Sequence[Case]) -> list[Case]:
     """Return the cases with the patients that the table at `path` gives them.
 
-    Cases that had one patient stay together.
+    Cases that belonged to the same patient before still do, even if the table separates them.
     """
     index = RowIndex(folder, [replace(case, patient=None) for case in cases])
     try:

@@ -106,7 +106,10 @@ def parse(model: type[R], content: Any, place: str = "") -> R:
 
 
 def checked_points(coordinates: ArrayLike, size: Size) -> NDArray[np.float64]:
-    """Return an outline as (N, 2), or raise AnnotationError if it cannot be one of this picture."""
+    """Return the coordinates of an outline as an array (N, 2) of x and y.
+
+    Raise AnnotationError if they are not pairs of numbers, or lie far outside a picture of this `size`.
+    """
     flat = np.asarray(coordinates, np.float64).ravel()
     if not flat.size or flat.size % 2:
         raise AnnotationError("an outline does not consist of pairs of x and y; export the annotations again")

@@ -360,7 +360,10 @@ class Rounds:
         return len(losses), sum(losses) / max(1, len(losses))
 
     def _rewind(self, epochs: int) -> None:
-        """Set optimisers and schedules to their state at the start of a round, after so many epochs."""
+        """Reset the optimisers and learning-rate schedules, and advance the schedules by `epochs` epochs.
+
+        ReduceLROnPlateau is only reset, because it follows a metric.
+        """
         for part, fresh in self._fresh:
             part.load_state_dict(copy.deepcopy(fresh))
         with warnings.catch_warnings(action="ignore"):  # torch expects a step of the optimiser before each
@@ -391,7 +394,11 @@ def evaluate(evaluator: Any, task: fedward.Task) -> dict[str, tuple[float, int]]
 
 
 def _scored_cases(details: Any, cases: int) -> int:
-    """Count the cases with a score in a metric's buffer (rows, classes, ...), where NaN marks an absent class."""
+    """Return how many of the `cases` evaluated cases have a score in a MONAI metric.
+
+    `details` is the metric's buffer (rows, classes, ...), with NaN for an absent class. If it is not a tensor with
+    rows, all cases count.
+    """
     if not isinstance(details, torch.Tensor) or not details.ndim or not details.numel():
         return cases
     scored = int(torch.isfinite(details).reshape(len(details), -1).any(dim=1).sum())
