@@ -98,9 +98,11 @@ def _take_profiles(own: Arrays, found: Arrays, *, is_trained: bool) -> Arrays:
 
 
 def _without_bundling(found: Arrays, own: Arrays) -> Arrays:
-    """Adapt the initial weights `found` to a model `own` that is only a linear head; otherwise return them unchanged.
+    """Reduce the initial weights `found` to a linear head's tensors, if the new model `own` is only such a head.
 
-    A delivered bundle also contains the frozen backbone, which is dropped here. The solver's state is taken from `own`.
+    A delivered bundle also contains the frozen backbone, which is dropped here. The head's feature statistics are
+    rounded, and the state of the optimiser that fits the head is taken from `own`. For any other model, `found` is
+    returned unchanged.
     """
     is_linear_head = all(name.startswith(HEAD_TENSORS) for name in own)
     if not is_linear_head:

@@ -19,7 +19,10 @@ RUN = "FEDWARD_RUN"
 
 
 def job_fields() -> dict[str, Any]:
-    """Return the fields of a `Job`, with a state folder that is deleted when the program ends.
+    """Return the arguments of `fedward.Job` for a training program that runs alone, outside a federation.
+
+    The data folder, the plan and the number of rounds are chosen by FEDWARD_DATA, FEDWARD_RUN and FEDWARD_ROUNDS. The
+    state folder is temporary, and is deleted when the program ends.
 
     Raises:
         RuntimeError: a variable cannot be used.

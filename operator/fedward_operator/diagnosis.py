@@ -181,7 +181,11 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
 
 
 def outdated_rights(sites: Sequence[Object], standby_accounts: Sequence[Object]) -> Iterator[ObjectProblem]:
-    """Yield a warning for each FederatedSite without a standby account, which release 0.5 or earlier invited."""
+    """Yield a warning for each FederatedSite that is not revoked and has no standby ServiceAccount at the hub.
+
+    With that account, a site can renew its expired token after a long outage of the hub. Sites that were invited by
+    release 0.5 or earlier lack it.
+    """
     current = {each["metadata"]["namespace"] for each in standby_accounts}
     for site in sites:
         name = site["metadata"]["name"]

@@ -172,9 +172,9 @@ ALL_CAPABILITIES = Capabilities()
 
 
 def with_older_sites(capabilities: Capabilities, *, of_0_2: bool, of_0_3: bool) -> Capabilities:
-    """Remove the capabilities that a site of version 0.2 or 0.3 lacks, if the job has such a site.
+    """Return `capabilities` without the features that version 0.2 or 0.3 lacks, if the job has such a site.
 
-    This serves callers that pass `has_sites_of_0_2` or `has_sites_of_0_3` instead of a set of capabilities.
+    `of_0_2` and `of_0_3` say whether any of the job's sites runs that version.
     """
     versions = ["0.2"] if of_0_2 else ["0.3"] if of_0_3 else []
     return capabilities.with_obstacles(Capabilities.of_sites(versions).obstacles)

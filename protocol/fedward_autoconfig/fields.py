@@ -45,7 +45,7 @@ _ONLY_IN_PLANS = ("model.bundle.files", "model.script.files", "rounds.deadlineS"
 
 
 class UnknownFieldError(LookupError):
-    """A rule names a field that jobs do not have. This is a fault of the program, and not of the user's job."""
+    """A rule of automatic configuration names a field that jobs do not have. This is a bug, and not a user's error."""
 
 
 def field_paths(annotation: Any, path: str) -> Iterator[str]:

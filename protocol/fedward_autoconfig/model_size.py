@@ -14,7 +14,7 @@ _FIXED = {MOBILENET_UNET: 2_000_000, RESNET_UNET: 5_000_000, DINOV2_PROBE: _BACK
 
 
 def most_weights(plan: Plan) -> int | None:
-    """Return a number that the values in the plan's model do not exceed; None if the plan does not tell."""
+    """Return an upper bound on the number of weights in the plan's model; None if the plan does not determine one."""
     network = plan.model.network
     if network is None or not plan.model.is_built_in:
         return None

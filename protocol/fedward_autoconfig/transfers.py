@@ -45,9 +45,10 @@ def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> in
 
 
 def _large_model(draft: Draft, geometry: Geometry) -> int | None:
-    """Return the number of parameters of a large model that trains whole, at full effort and without privacy measures.
+    """Return the model's number of parameters if the job's transfers are worth reducing; otherwise None.
 
-    Return None for any other job, whose transfers these rules leave alone.
+    They are if the model is large, all of its layers are trained, the effort is `full`, and the job has no noise,
+    filters or secure aggregation.
     """
     # Noise, filters and the range of secure aggregation suit the change of a usual round. Masks cannot be rounded.
     is_protected = draft.has_noise or draft.filters or draft.get("aggregation.secure")

@@ -18,7 +18,7 @@ _MOST_GROWTH = 1.5
 
 
 def window_count(length: int, size: float, overlap: float) -> int:
-    """Return how many windows of a size cover a length, if neighbours share a fraction of them."""
+    """Return how many sliding windows of `size` cover `length`, if neighbours overlap by the fraction `overlap`."""
     return 1 + max(0, math.ceil((length - size) / max(1, int(size * (1 - overlap)))))
 
 

@@ -1,4 +1,7 @@
-"""Run the job: record events, and carry out the decisions of `decide`."""
+"""The main loop of an aggregator's job, which records events and carries out the job's next step.
+
+The function `decide` chooses that step, such as opening or aggregating a round, from the job's state.
+"""
 
 from __future__ import annotations
 
@@ -85,7 +88,10 @@ class Job:
         return self._layout
 
     async def exponents(self) -> Sequence[int]:
-        """Return the exponent of each tensor's fixed-point range in secure aggregation; empty unless sites mask."""
+        """Return for each tensor the exponent e, such that secure aggregation can encode its update within ±2^e.
+
+        The result is empty unless the round is at the step in which the sites send their masked updates.
+        """
         masking, model = self.state.masking, self.state.latest
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
@@ -123,9 +129,9 @@ class Job:
         self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) else None)
 
     def _take_fetched(self, site: str) -> int:
-        """Return and reset the number of bytes that a site has requested for download.
+        """Return how many bytes a site has asked to download since the last call, and reset that counter.
 
-        The result is 0 if that number equals the size of the latest model.
+        The result is 0 in the ordinary case that the number equals the size of the latest model.
         """
         fetched = self.connections.of(site).fetched
         nbytes = sum(fetched.values())
@@ -194,7 +200,7 @@ class Job:
     def _make_model(
         self, state: JobState, round_number: int, updates: Sequence[tuple[events.UpdateArrived, Path]]
     ) -> Aggregated:
-        """Aggregate a round's updates into a model file, and write the patch from the previous model to it."""
+        """Aggregate a round's updates into a model file, and write the delta from the previous model to it."""
         made = aggregate_round(state, round_number, updates, self.models)
         if state.latest is None:
             return made

@@ -1,4 +1,7 @@
-"""Store patches: the differences between successive global models, which sites download instead of a whole model."""
+"""Store deltas: the changes of the global model in each round, which sites download instead of a whole model.
+
+The names in the code call a delta a patch.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +18,14 @@ from fedward_protocol.tensors import TensorFile, check_finite
 from fedward_protocol.wire import federation_pb2 as pb
 
 MOST_PATCHES = 64
-"""The most rounds that a site can be behind and still catch up by patches. Each adds 75 bytes to an instruction."""
+"""The most rounds that a site can be behind and still catch up by deltas. Each adds 75 bytes to an instruction."""
 
 _NAME = re.compile(r"(\d+)" + 3 * r"\.([0-9a-f]{64})")
 
 
 @dataclass(frozen=True, slots=True)
 class _Patch:
-    """A file that turns the model with the digest `base` into that with the digest `result`."""
+    """A delta: a file that turns the model with the digest `base` into the model with the digest `result`."""
 
     path: Path
     base: bytes
@@ -31,9 +34,11 @@ class _Patch:
 
 
 class Patches:
-    """The patches between successive models, in files under `root` named ROUND.BASE.RESULT.DIGEST.
+    """The deltas between successive global models, stored as files under `root`.
 
-    They are not in the journal: if one is lost or damaged, sites fetch the whole model.
+    A file is named ROUND.BASE.RESULT.DIGEST, after its round and the digests of the earlier model, the later model and
+    the file itself. Deltas are not recorded in the job's journal of events: if one is lost or damaged, sites fetch the
+    whole model.
     """
 
     def __init__(self, root: Path) -> None:
@@ -85,7 +90,10 @@ class Patches:
         self._by_round = self._by_round | {round_number: _Patch(path, base, result, file)}
 
     def offer(self, instruction: pb.HubMessage) -> pb.HubMessage:
-        """Add to a train or evaluate instruction the deltas that lead from earlier models to its own, and return it."""
+        """List in a train or evaluate instruction the deltas that lead from earlier models to the instruction's model.
+
+        The instruction is changed in place and returned. Other kinds of instruction are returned unchanged.
+        """
         kind = instruction.WhichOneof("body")
         if kind in ("train", "evaluate"):
             model = getattr(instruction, kind).model
@@ -94,7 +102,7 @@ class Patches:
         return instruction
 
     def find(self, digest: bytes) -> tuple[Path, int] | None:
-        """Return the file and the length of the patch with this digest."""
+        """Return the path and the length in bytes of the delta with this digest; None if there is no such delta."""
         found = (patch for patch in self._by_round.values() if patch.file.digest == digest)
         return next(((patch.path, patch.file.nbytes) for patch in found), None)
 

@@ -313,7 +313,10 @@ def _with_names(state: JobState, metrics: Mapping[str, events.Mean]) -> JobState
 
 
 def _dismiss(state: JobState, name: str) -> JobState:
-    """Mark a site as dismissed and drop its results, except an update that is already being aggregated."""
+    """Mark a site as revoked from the federation, and drop its evaluation and its update.
+
+    The update is kept if its round has already closed and is being aggregated.
+    """
     state = _with_site(state, name, Site(cases=state.sites[name].cases, is_dismissed=True))
     evaluations = {site: done for site, done in state.evaluations.items() if site != name}
     if state.closed is not None:
@@ -323,7 +326,10 @@ def _dismiss(state: JobState, name: str) -> JobState:
 
 
 def _take_members(state: JobState, members: Members) -> JobState:
-    """Store the members; a dismissed site that has joined the federation again takes part again."""
+    """Record which of the job's sites are members of the federation.
+
+    A site that was revoked and has joined again takes part in the job again.
+    """
     back = {name: replace(state.sites[name], is_dismissed=False) for name in state.dismissed_sites & {*members.since}}
     return replace(state, members=members, sites={**state.sites, **back})
 

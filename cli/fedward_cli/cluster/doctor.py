@@ -91,7 +91,11 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
 
 
 def _examine_rights(objects: list[Object], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
-    """Return the sites whose rights at the hub are outdated, and the check if it could not be made."""
+    """Return warnings about sites that lack the standby ServiceAccount, and a list of the checks that were skipped.
+
+    With that account, a site renews its token after a long outage. The check is skipped if the user may not list
+    ServiceAccounts.
+    """
     sites = [each for each in objects if each["kind"] == "FederatedSite"]
     if not sites:
         return [], []

@@ -176,7 +176,10 @@ def rights(site: str) -> list[Object]:
 
 
 def grant_rights(site: str, run: Kubectl = kubectl) -> str | None:
-    """Give a site the rights of this release; return a warning if the cluster refuses its standby token.
+    """Create or update the namespace, roles and standby ServiceAccount that a site needs at the hub.
+
+    The standby account has a token that does not expire, with which the site can renew its ordinary token after a long
+    outage. Return a warning if the cluster refuses to create that token, and otherwise None.
 
     Raises:
         ClusterError: there is no such site, or it is revoked.
@@ -228,9 +231,10 @@ def jobs_of(site: str, run: Kubectl = kubectl) -> list[str]:
 
 
 def revoke(site: str, run: Kubectl = kubectl) -> bool:
-    """Revoke a site and end its tokens; the hub's operator dismisses it from running jobs.
+    """Revoke a site and invalidate its tokens. The hub's operator then removes the site from running jobs.
 
-    Return False if its FederatedSite had been deleted. What is left of its rights is then deleted too.
+    Return False if the FederatedSite had already been deleted. The site's remaining roles and role bindings are then
+    deleted too.
     """
     exists = find(run, "federatedsite", site) is not None
     if exists:
@@ -249,7 +253,10 @@ def _set_revoked(site: str, revoked: bool, run: Kubectl) -> None:
 
 
 def _end_membership(site: str, run: Kubectl) -> None:
-    """Delete a site's accounts and its open request. The operator may be down, so this is not left to it."""
+    """Delete a site's ServiceAccounts, the Secret with its non-expiring token, and its certificate signing request.
+
+    The command does this itself, because the hub's operator may be down.
+    """
     accounts = [f"serviceaccount/{name}" for name in naming.ACCOUNTS]
     others = [f"secret/{STANDBY}", f"certificatesigningrequest/{naming.certificate_request(site)}"]
     run(["delete", *accounts, *others, "--ignore-not-found", *within(naming.site_namespace(site))])

@@ -40,7 +40,10 @@ class TrainerState:
 
     @property
     def can_be_deleted(self) -> bool:
-        """Whether the volume can be deleted: the job has ended, or is paused and has no layers stored only there."""
+        """Whether the trainer's volume can be deleted without losing anything that is still needed.
+
+        That is so if the job has ended, or if it is paused and the volume holds no layers of `model.local`.
+        """
         return self.has_ended or (self.is_paused and not self.has_local_layers)
 
     def delete(self, namespace: str | None) -> None:

@@ -33,9 +33,10 @@ def _wrap(line: str, width: int) -> str:
 
 
 def progress_view(*, stderr: bool = False, has_summary: bool = False) -> View:
-    """Return a live table on a terminal, and plain lines elsewhere.
+    """Return the display for a run's progress: a live table on a terminal, and plain lines elsewhere.
 
-    With `has_summary`, the table disappears at the end, or fewer lines are printed.
+    `has_summary` says that a summary will be printed afterwards. The table then disappears at the end, and the plain
+    display prints fewer lines.
     """
     from rich.console import Console
 

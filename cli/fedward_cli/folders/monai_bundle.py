@@ -130,7 +130,8 @@ def _loader(config: str, build: str = _OF_NETWORK_DEF) -> str:
 def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None) -> dict[str, Any]:
     """Build `configs/inference.json`, which predicts like the trainer and resamples to the scan's own grid.
 
-    `cases` are images with all channels, or lists of one file for each channel.
+    Its entry `cases` is for the user to fill in. Each case is one image file with all channels, or a list with one file
+    for each channel.
     """
     crop, *scaling = (_transform(name, options) for name, options in preprocessing(plan))
     is_2d = len(plan.training.patch) == 2

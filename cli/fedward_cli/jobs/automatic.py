@@ -62,7 +62,9 @@ def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, obje
 
 
 def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = None) -> JobFile:
-    """Replace `model.auto` by explicit fields. Other jobs, and those without local data, stay as they are.
+    """Return the job with explicit settings, chosen from the sites' data, in place of `model.auto`.
+
+    A job that needs no automatic settings, or that has no data on this machine, is returned unchanged.
 
     Args:
         job: the job as the user gave it.

@@ -16,7 +16,11 @@ from fedward_protocol.plan import Training
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A data warning with details that only the terminal shows: case names, and a `hint` that may name columns."""
+    """A warning about a site's data, with details that only the terminal shows.
+
+    `cases` has the names of the affected cases. `hint` is extra advice, such as a setting to add, and may name the
+    columns of the site's tables.
+    """
 
     warning: DataWarning
     cases: tuple[str, ...] = ()
@@ -30,9 +34,10 @@ class Finding:
 
 
 def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
-    """Yield one message for each kind of warning, merged across sites.
+    """Yield one message for each kind of warning about the data, with all sites and cases that it concerns.
 
-    Only a finding with a hint includes its remedy. The run's summary shows the other remedies.
+    Most messages only state what is wrong, because the run's summary says later what to do. A warning that has extra
+    advice for the terminal (`Finding.hint`), such as a setting to add, is followed by its remedy and that advice.
     """
     groups: dict[tuple[str, str, str], list[Finding]] = {}
     for each in findings:

@@ -213,7 +213,8 @@ class JobFile:
 def _for_a_hub(document: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return a manifest in which a FederatedJob has `waitForRepair: true`, unless it sets that field itself.
 
-    On a cluster, replacing a failed job would need new approvals from the hospitals.
+    On a cluster it is better that a job waits until a fault is repaired, because replacing a failed job would need new
+    approvals from the hospitals.
     """
     if document["kind"] != "FederatedJob" or "waitForRepair" in document["spec"]:
         return document
@@ -354,7 +355,10 @@ def _documents(
 
 
 def _check_network_arguments(file: Path, job: FederatedJob) -> None:
-    """Refuse YAML 1.1 booleans such as `no` and `off` in `model.network.args`, where any text would count as true."""
+    """Raise InputError if an argument in `model.network.args` is a YAML 1.1 boolean such as `no` or `off`.
+
+    Such a word is read as a string, which the network would take for true.
+    """
     network = job.spec.model.network
     for name, value in network.args.items() if network else ():
         if isinstance(value, str) and value.lower() in yaml_text.OLD_BOOLEANS:

@@ -155,7 +155,7 @@ def site_documents(
 
 
 def plain_spec(data: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the spec of the built-in task with nothing but defaults and these fields of `data`."""
+    """Return the spec of a job for the built-in task, with the given fields in `data` and defaults for all else."""
     return {"model": {"network": {}}, "data": {"dataset": "data", **data}, "rounds": {"count": DEFAULT_ROUNDS}}
 
 

@@ -174,7 +174,10 @@ def files_left_behind(program: Path, script: Script) -> list[str]:
 
 
 def _literal_path(node: ast.AST) -> str:
-    """Return a string, or the literal end of `folder / "configs" / "a.yaml"`; empty for other nodes."""
+    """Return the file path that an expression in a program's source code spells out, or "" if it spells none.
+
+    A string literal gives its text. The expression `folder / "configs" / "a.yaml"` gives "configs/a.yaml".
+    """
     match node:
         case ast.Constant(value=str(text)):
             return text

@@ -44,7 +44,7 @@ def ensure_key(folder: Folder) -> None:
 
 
 def cohort_variables(folder: Folder) -> dict[str, str]:
-    """Return the environment in which a process uses the same cases and split as the run's trainers."""
+    """Return the environment variable that makes a process use the same cases and splits as the run's trainers."""
     sites = folder.read_plan().training_sites
     return {VARIABLE: os.pathsep.join(str(CohortFolder.of_trainer(folder.trainer(site)).path) for site in sites)}
 

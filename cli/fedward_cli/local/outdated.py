@@ -25,7 +25,10 @@ _MOST_BYTES = 2**31
 
 
 def record_data(result: Result, folder: Folder, data: Mapping[str, Path]) -> None:
-    """Store the digest of each site's files, unless they have been touched since the run read them."""
+    """Store a digest of each site's data files, so that later changes to the data can be recognised.
+
+    An empty digest is stored for a site whose files have been modified since the run read them.
+    """
     for site, root in data.items():
         files = _files(root, folder)
         digest = _digest(root, files)

@@ -351,7 +351,11 @@ class Supervisor:
 
 
 async def _ended(process: subprocess.Popen[bytes]) -> None:
-    """Wait for a process in a thread of its own: a shared pool could be too small for all."""
+    """Wait until a process has ended.
+
+    Each process is awaited in its own thread, because a shared thread pool could have fewer threads than there are
+    processes.
+    """
     loop = asyncio.get_running_loop()
     ended = asyncio.Event()
 

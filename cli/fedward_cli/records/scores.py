@@ -19,7 +19,7 @@ UNBOUNDED = 1.0
 
 
 class Score(Record):
-    """One figure with its 95 % interval. What is unknown is None."""
+    """The value of one metric on one split, with its 95 % confidence interval. A number that is unknown is None."""
 
     counted: ClassVar[str] = "patient"
     """The unit that the field `patients` counts: "patient" or "case"."""

@@ -1,4 +1,4 @@
-"""What report and model card say about a model that was trained to do without a channel."""
+"""The sentences of the report and the model card on how well a model segments when one input channel is missing."""
 
 from __future__ import annotations
 

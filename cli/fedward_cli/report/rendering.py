@@ -34,7 +34,7 @@ def render(template: str, **values: object) -> str:
 
 
 def write_private_page(path: Path, template: str, **values: object) -> None:
-    """Write a page that has scans and names of cases, so that only its owner can read it."""
+    """Render an HTML template into a file that only its owner can read, for pages that show scans or case names."""
     text = render(template, **values)
     with replacing(path, mode=0o600) as file:
         file.write(text.encode())

@@ -184,7 +184,10 @@ def _state(found: Object, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> str
 def _read_policy(
     namespace: str, dataset: str, run: Kubectl
 ) -> tuple[SitePolicySpec | None, InspectedDataset | None, Mapping[str, Any] | None]:
-    """Return the policy for a data set, that data set's last inspection, and the condition Isolated."""
+    """Return the site's policy for a data set, that data set's last inspection, and the policy's condition Isolated.
+
+    That condition says whether the trainers' network is isolated. All three are None if the policy cannot be read.
+    """
     try:
         (found,) = listed(run, "sitepolicies.fedward.io", *within(namespace))
         policy = SitePolicySpec.model_validate(found["spec"]).for_dataset(dataset)

@@ -23,17 +23,18 @@ _UNCALIBRATED = "not calibrated: the limit for scans of another kind, which is t
 def distances(features: Floats, tensors: head.Tensors) -> Floats:
     """Return each case's distance from the training scans: the mean square of its standardised features.
 
-    If the head's statistics are rounded, only the features whose statistics it keeps are used.
+    A head whose feature means and variances were rounded for privacy keeps them for only some features. Only those
+    features are then used.
     """
     inputs = head.inputs_of(features, tensors)[:, :-1]
     return np.asarray(np.square(inputs[:, KEPT] if is_rounded(tensors) else inputs).mean(axis=1))
 
 
 def calibrate_head(tensors: head.Tensors, validation: Sequence[Floats]) -> None:
-    """Store in `tensors` how far the site's validation cases lie from the training scans.
+    """Store in a linear head's `tensors` how far the features of validation cases lie from those of training cases.
 
-    The average over the sites gives the limit for unfamiliar scans. A site without validation features stores zeros,
-    which do not count in that average.
+    These statistics are averaged over the sites, and give the distance beyond which prediction flags a scan as unlike
+    the training scans. A site without validation features stores zeros, which do not count in that average.
     """
     tensors[VALIDATION_PROFILE][0] = distance_row(distances(np.stack(validation), tensors)) if validation else 0
 

@@ -1,4 +1,7 @@
-"""The names with which programs of earlier releases load a data set. New code calls `opening.open_dataset`."""
+"""Functions that find, check and split a data set's cases in one call.
+
+They are kept for programs that were written for earlier releases. New code calls `opening.open_dataset`.
+"""
 
 from __future__ import annotations
 
@@ -97,9 +100,10 @@ def load_folder(
     *,
     is_external: bool = False,
 ) -> Split[T]:
-    """Check the cases in `folder`, and split them into training, validation and test.
+    """Read and check the cases that `folder` lists, and split them into training, validation and test.
 
-    This is `load` for a data set whose cases have already been found.
+    `prepare` returns the function that converts a case and its scan into an item of the result. `threads` cases are
+    read at a time. With `is_external`, every usable case is a test case.
     """
 
     def check_wanted(wanted: Folder) -> list[Checked[T]]:

@@ -284,7 +284,10 @@ class CheckedDataset(Generic[T]):
         return notices_of(self.dataset.folder, [each.checked for each in self.cases], self.dataset.selection.data)
 
     def counts(self) -> Inspection:
-        """Count the cases that were read, without copies, and their problems."""
+        """Return how many cases were read, are labelled and are usable, and how often each problem occurs.
+
+        Cases that are duplicates of another case are not counted.
+        """
         distinct = [each for each in self.read if each.copy_of is None]
         problems = Counter(Problem(each.problem.reason.value) for each in distinct if each.problem is not None)
         problems[Problem.FOLDER_UNREADABLE] = self.dataset.folder.unopened

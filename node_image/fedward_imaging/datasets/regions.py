@@ -118,9 +118,11 @@ def _known(labels: Labels, may_list: bool) -> str:
 
 
 def painting_order(labels: Labels, class_order: Sequence[int]) -> dict[str, int]:
-    """Return the labels to segment with their values in a label map; a later label covers an earlier one.
+    """Return the labels to segment, each with its value in a predicted label map, in the order for writing that map.
 
-    Without nnU-Net's `regions_class_order`, labels of more values come first, each with a value that no later one has.
+    A later label overwrites an earlier one. `class_order` is nnU-Net's `regions_class_order`, which gives the values.
+    Without it, labels that comprise more pixel values come first, and each gets one of its values that no later label
+    has, if there is one.
     """
     names = [name for name, values in labels.items() if name != IGNORE and values != {0}]
     if class_order:

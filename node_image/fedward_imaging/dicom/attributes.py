@@ -98,7 +98,11 @@ class Attributes:
         return int(self.number(*keywords) or 0)
 
     def items(self, *path: str) -> list[Attributes]:
-        """Return the items of a sequence, or of all sequences at the end of a path."""
+        """Return the items of the DICOM sequence that the keywords in `path` lead to.
+
+        Each further keyword names a sequence nested in the items of the one before. The items of all innermost
+        sequences are returned in one list.
+        """
         keyword, *rest = path
         element = self._find(keyword)
         if element is None:

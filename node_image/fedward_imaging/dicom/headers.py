@@ -306,7 +306,10 @@ def _shared(info: SeriesInfo) -> SeriesInfo:
 
 
 def _folder_uid(file: Attributes, source: Source) -> str:
-    """Identify a series whose UID an anonymiser has removed."""
+    """Return a substitute UID for a series whose UID an anonymiser has removed.
+
+    It is derived from the file's folder, patient and study, and the series' modality, number, description and time.
+    """
     keywords = ("PatientID", "StudyInstanceUID", "Modality", "SeriesNumber", "SeriesDescription", "SeriesTime")
     folder = Path(str(source)).parent.resolve()
     return derived_uid(ascii([str(folder), *map(file.text, keywords)]).encode())

@@ -108,7 +108,11 @@ def _uses_other_clock(other: DecayReference, earliest: str, offset: float, toler
 
 
 def _start_by_frames(files: Sequence[Attributes], earliest: str) -> float | None:
-    """Return the seconds from the earliest image to the start that FrameReferenceTime gives, if the files agree."""
+    """Return the start of a PET scan according to FrameReferenceTime, in seconds after the time `earliest`.
+
+    `earliest` is the acquisition time of the series' first image, so the result is zero or negative. It is None if a
+    file lacks a needed attribute, or if the files imply different starts.
+    """
     starts = []
     for file in files:
         milliseconds = file.number("FrameReferenceTime")

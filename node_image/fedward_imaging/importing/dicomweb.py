@@ -47,7 +47,10 @@ class _StudyError(Exception):
 
 
 class _PasswordGuard(requests.adapters.HTTPAdapter):  # type: ignore[misc]
-    """Checks each request over http, because requests adds the password of ~/.netrc again after a redirect."""
+    """An HTTP adapter that calls `check` before it sends credentials over an unencrypted connection.
+
+    Every request is checked, because `requests` adds the password from ~/.netrc again after a redirect.
+    """
 
     def __init__(self, check: Callable[[], None]) -> None:
         super().__init__()

@@ -55,7 +55,9 @@ class Edits:
     def _untouched_by_date(self, record: ImportedCase) -> list[str]:
         """Return the files of a case whose modification times show no edit since the import.
 
-        This serves records without digests. Their import wrote a case's masks, then its scans, and mapping.csv last.
+        This is for cases whose import stored no digests of their files. Such an import wrote a case's masks, then its
+        scans, and mapping.csv last. A file counts as unedited if it is no newer than the case's last scan, and older
+        than the end of the import.
         """
         paths = {file: self._folder / file for file in record.files}
         dates = {file: path.stat().st_mtime_ns for file, path in paths.items() if path.exists()}

@@ -168,7 +168,10 @@ class State:
 
 
 def default_state() -> Path:
-    """Return the user's own folder for import state. A folder beside the data set could be mounted by trainers."""
+    """Return the default folder for the pseudonym key and the import records, in the user's XDG state folder.
+
+    It is not beside the data set, where trainers might mount it.
+    """
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "fedward/import"
 
 

@@ -68,7 +68,10 @@ def spacing_file(path: Path) -> Path | None:
 
 
 def _as_shown(values: NDArray[Any], page: Any, *, is_from_pillow: bool) -> NDArray[Any]:
-    """Invert an image in which 0 is white. Pillow has done so for up to 8 bits."""
+    """Invert the values of a TIFF image in which 0 stands for white, and return any other image unchanged.
+
+    Pillow inverts images of up to 8 bits itself, so those are not inverted again if `is_from_pillow` is set.
+    """
     is_inverted = page.photometric == tifffile.PHOTOMETRIC.MINISWHITE and page.bitspersample > 1
     if not is_inverted or (is_from_pillow and page.bitspersample <= 8):
         return values
@@ -87,7 +90,7 @@ def _dimensions(tiff: Any) -> tuple[tuple[int, ...], str]:
 
 
 def _check_complete(tiff: Any, shape: tuple[int, ...]) -> None:
-    """Raise for a stack that is cut short, of which tifffile returns the slices that are left."""
+    """Raise EOFError if a TIFF stack is truncated. tifffile itself just returns the slices that are left."""
     tiff.filehandle.seek(tiff.pages.next_page_offset)
     points_to_lost_page = tiff.filehandle.read(tiff.tiff.offsetsize) != bytes(tiff.tiff.offsetsize)
     declared_pages = (tiff.imagej_metadata or {}).get("images", 1)

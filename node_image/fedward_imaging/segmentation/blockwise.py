@@ -94,7 +94,7 @@ def _along_each_axis(values: NDArray[Any], source: Box, block: Box, matrix: Affi
 
 
 def _along_any_direction(values: NDArray[Any], source: Box, block: Box, matrix: Affine, mode: str) -> NDArray[Any]:
-    """Resample a scan whose axes are not square, as with a tilted gantry."""
+    """Resample one block of a scan whose axes are not perpendicular to each other, as with a tilted gantry."""
     tensor = torch.from_numpy(np.ascontiguousarray(values, np.float32))
     return resample(tensor[None], source, block, matrix, mode)[0].numpy()
 

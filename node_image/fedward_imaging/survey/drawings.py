@@ -1,4 +1,7 @@
-"""Measure how one label lies on its scan, for the warnings about masks that need no model."""
+"""Measure how a label is drawn on its scan, such as its contrast and whether it is only an outline.
+
+With these measurements, suspicious masks can be reported before any model is trained.
+"""
 
 from __future__ import annotations
 

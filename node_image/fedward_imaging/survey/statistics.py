@@ -95,7 +95,7 @@ def summarise(
 
 
 def percentile(rows: Sequence[Sequence[float]], percent: float) -> tuple[float, ...]:
-    """Return a percentile of each column, rounded."""
+    """Return a percentile of each column of `rows`, rounded to three significant digits."""
     return tuple(_rounded(value, value) for value in np.percentile(rows, percent, axis=0).tolist())
 
 
@@ -167,7 +167,11 @@ def _has_pieces(case: MeasuredCase, index: int) -> bool:
 
 
 def _may_be_named(folder: Folder, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
-    """Return whether a label's name may leave the site. One from the files of few patients may be a patient's."""
+    """Return whether a label's name may leave the site.
+
+    A name that was taken from the files of fewer than `min_cases` patients may not, because it could be a patient's
+    name.
+    """
     holders = folder.named_by.get(name)
     return holders is None or _patients(case for case in cases if case.name in holders) >= min_cases
 
@@ -192,7 +196,11 @@ def _sided_axes(cases: Sequence[MeasuredCase], min_cases: int) -> tuple[int, ...
 
 
 def lies_before(measurement: Measurement, labels: list[int]) -> NDArray[np.bool_]:
-    """Return at [a, b, axis] whether label a lies clearly before label b, mainly along that axis."""
+    """Return a boolean array (labels, labels, axes) that says which labels lie before which, along each axis.
+
+    The entry [a, b, axis] is True if the centre of label b has a higher coordinate than that of label a, by more than
+    the two labels' spreads together, and if they are offset mainly along that axis.
+    """
     centres = measurement.centres[labels]
     spreads = measurement.spreads[labels]
     offsets = centres[None] - centres[:, None]

@@ -12,6 +12,9 @@ With libgomp's 300,000, a step on two threads takes six times as long as soon as
 
 
 def limit_spinning() -> None:
-    """Set GOMP_SPINCOUNT for this process and its children, unless the user has a setting. Call before torch loads."""
+    """Limit how long idle OpenMP threads busy-wait, by setting GOMP_SPINCOUNT for this process and its children.
+
+    Nothing changes if the user has set that variable or OMP_WAIT_POLICY. Call this before torch is imported.
+    """
     if "OMP_WAIT_POLICY" not in os.environ:
         os.environ.setdefault("GOMP_SPINCOUNT", _SPINS)

@@ -252,8 +252,9 @@ class Splits:
     def _has_first_thresholds(self, test: pb.Evaluation, token: JobToken) -> bool:
         """Return whether a classifier's test uses the same decision thresholds as the plan's first test.
 
-        The thresholds of classes that were not tested before are stored. Counts of correct decisions at two thresholds
-        would reveal the few patients whose scores lie between them.
+        Different thresholds must not be used, because the counts of correct decisions at two thresholds would reveal
+        the few patients whose scores lie between them. When a class is tested for the first time, its threshold is
+        stored for later comparisons.
         """
         histograms = Summaries.read(test.summaries).histograms
         thresholds = {name: each.threshold for name, each in histograms.items() if each != _WITHHELD}

@@ -29,7 +29,7 @@ class ModelStore:
         self._root = root
 
     def find(self, plan_digest: str) -> Receipt | None:
-        """Return a job's receipt; None if there is none, or it is damaged."""
+        """Return the record of the model and files stored for a job; None if that record is missing or damaged."""
         try:
             return Receipt.model_validate_json((self._root / plan_digest / RECEIPT).read_bytes())
         except (FileNotFoundError, ValueError):

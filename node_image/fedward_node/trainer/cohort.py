@@ -114,7 +114,7 @@ class CohortKeeper:
         await asyncio.to_thread(self._erase, cohort, {member.patient for member in cohort.members})
 
     async def abandon(self, token: bytes) -> None:
-        """Erase the data of patients who opted out, after the program has refused the data set.
+        """Erase the data of patients who opted out, after the training program has found the data set unusable.
 
         This happens, for example, when a site's last patient withdraws.
         """

@@ -109,7 +109,10 @@ class Evaluations:
         return recounted
 
     def write_table(self, model_digest: bytes, thresholds: Mapping[str, float] | None = None) -> Path | None:
-        """Write the table of the delivered model's single cases; None if there are none."""
+        """Write the table with a row for each case, with the delivered model's scores and the label check's findings.
+
+        Return its path. If there are neither scores nor findings, delete any earlier table and return None.
+        """
         thresholds = thresholds or {}
         found = {split: self.scores(model_digest, split) for split in ("validation", "test")}
         splits = {split: decided(each, self._plan, thresholds) for split, each in found.items() if each and each.cases}

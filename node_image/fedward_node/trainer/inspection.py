@@ -32,8 +32,9 @@ _OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
 def write_report(data: Path, layout: str, out: Path) -> Inspection:
     """Inspect the data set in the folder `data`, and write the report for the site's operator to `out`.
 
-    The operator's environment variables decide whether the report also covers opt-outs and statistics. A report that is
-    too long for one termination message continues in numbered files in a folder that they name.
+    Environment variables, which the operator sets, decide whether the report also covers opt-outs and statistics. If
+    the report is too long for one container's termination message, the rest is written to numbered files in a folder
+    that one of these variables names.
     """
     if MIN_CASES_VARIABLE not in os.environ:
         found = inspect(data, layout)

@@ -70,7 +70,11 @@ def cautions(
 
 
 def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
-    """Warn if a local run that lacks the cohorts of `model.initial` may hold out patients who trained it."""
+    """Yield a warning if a job splits its patients with other settings than the job that trained `model.initial`.
+
+    The seed and the validation and test fractions are compared, if the two jobs share a training site. With another
+    split, patients who trained the initial model may now be scored, which makes the scores too good.
+    """
     if earlier is None or not (shared := sorted(set(plan.training_sites) & set(earlier.plan.training_sites))):
         return
     before = earlier.plan

@@ -70,7 +70,7 @@ class HubAuthority:
         return self._authority
 
     async def run(self) -> None:
-        """Load the CA, and reload it regularly; an unusable Secret leaves it as it was."""
+        """Load the CA from its Secret, and reload it regularly. If that fails, the previous CA stays in use."""
         last_problem = ""
         while True:
             try:
@@ -103,7 +103,10 @@ class HubAuthority:
             self._changed()
 
     def _manifest(self) -> Object:
-        """Return the Secret of a new CA. Never the loaded one: its Secret may have been deleted because of a leak."""
+        """Create a new CA, and return the manifest of its Secret.
+
+        A CA that was loaded earlier is not written back, because its Secret may have been deleted after the key leaked.
+        """
         authority = Authority.create(self.federation, self._now())
         files = {"tls.crt": authority.ca_pem, "tls.key": authority.key_pem, "ca.crt": authority.trusted_pem}
         data = {name: base64.b64encode(content).decode() for name, content in files.items()}
@@ -114,7 +117,11 @@ class HubAuthority:
         return self.current.issue(Identity(self.federation, "hub"), [], self._now(), _LIFETIME)
 
     def aggregator_secret(self, owner: Owner, since: Mapping[str, int] | None = None) -> Manifest:
-        """Return the Secret with an aggregator's certificate and, given `since`, with its job's members."""
+        """Issue a certificate for a job's aggregator, and return the manifest of the Secret that holds it.
+
+        `since` maps the job's sites that are members of the federation to the Unix time at which they joined. If it is
+        given, it is stored in the Secret too.
+        """
         now = self._now()
         name = aggregator_name(owner.name, owner.namespace, self.federation)
         names = [name, f"{naming.aggregator(owner.name)}.{owner.namespace}.svc"]
@@ -134,8 +141,9 @@ class HubAuthority:
     def is_current(self, annotations: tuple[str, str], since: Mapping[str, int] | None = None) -> bool:
         """Return whether a certificate is not yet due for renewal, and was issued under the CAs that are trusted now.
 
-        `annotations` are the renewal time and the fingerprint of the CAs, as stored on the certificate's Secret. With
-        `since`, the Secret must also have these members.
+        `annotations` are the renewal time and the fingerprint of the CAs, as stored on the certificate's Secret.
+        `since` maps the job's sites that are members of the federation to the time at which they joined. If it is
+        given, the Secret must have been written with the same sites and times.
         """
         renew_after, authority = annotations
         return renew_after > show_time(self._now()) and authority == self._basis(since)

@@ -36,5 +36,5 @@ class ResearchNamespaces:
 
 
 def forbidden(refusal: str) -> Problem:
-    """Return the problem of a job for which the API server refuses the operator a right."""
+    """Return the problem to show in a job's status when the API server denies the operator a permission."""
     return Problem(reasons.OPERATOR_FORBIDDEN, f"{refusal}; helm upgrade of the hub restores the operator's rights")

@@ -291,7 +291,10 @@ class HubReconciler:
         await _all([*writes, start()])
 
     async def _keep_secret(self, owner: Owner, plan: PlanReference) -> None:
-        """Write the aggregator's certificate and the job's members if either is outdated."""
+        """Write the aggregator's TLS Secret if it is missing or outdated.
+
+        The Secret holds the aggregator's certificate, and lists the job's sites that are members of the federation.
+        """
         members = members_of(self._caches, plan.sites)
         found = own(self._caches.secrets, owner, naming.aggregator_tls(owner.name))
         if found is None or not self._authority.is_current(found.content, members):
@@ -313,7 +316,7 @@ class HubReconciler:
             await self._client.apply(kinds.JOB, job, force=False)
 
     def _outdated_sites(self, owner: Owner, plan: PlanReference, attempt: int) -> Iterator[str]:
-        """Yield the sites whose SiteJob is missing or outdated."""
+        """Yield the sites whose SiteJob is missing, is suspended, or has another attempt or aggregator address."""
         name, wanted = naming.site_job(owner.name, owner.namespace), (attempt, False, self._settings.address)
         for site in plan.sites:
             found = self._caches.site_jobs.get((naming.site_namespace(site), name))
@@ -349,7 +352,10 @@ class HubReconciler:
         return [self._client.apply(kinds.SITE_JOB, manifest) for manifest in manifests]
 
     def _gpus(self, owner: Owner, spec: FederatedJobSpec, site: str) -> int | None:
-        """Return the number of GPUs to request at a site. It is chosen once, because the hospital approves it."""
+        """Return the number of GPUs to request at a site.
+
+        An existing SiteJob keeps its number, because that is part of what the hospital approves.
+        """
         namespace = naming.site_namespace(site)
         found = self._caches.site_jobs.get((namespace, naming.site_job(owner.name, owner.namespace)))
         if found is not None and found.owner == owner.uid:
@@ -389,7 +395,10 @@ class HubReconciler:
         await self._client.patch(kinds.CLAIM, owner.namespace, name, changes)
 
     async def _connect(self, owner: Owner, seen: Observed, decision: Decision) -> None:
-        """Follow the aggregator's progress while the job runs, and send it the revoked sites and the members."""
+        """Follow the aggregator's progress while the job runs, and disconnect from it otherwise.
+
+        Also tell the aggregator which of the job's sites have been revoked, and which are members of the federation.
+        """
         if decision.stage is not Stage.RUNNING:
             self._aggregators.disconnect(owner.key)
         elif any(pod.ready for pod in seen.pods):

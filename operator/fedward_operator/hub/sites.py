@@ -91,7 +91,7 @@ class FederatedSiteReconciler:
         return (heartbeat.renewed_at + HEARTBEAT_TIMEOUT - now).total_seconds() + 0.1
 
     async def _end_access(self, name: str) -> None:
-        """Delete the accounts of a revoked or deleted site. Their tokens end with them."""
+        """Delete the ServiceAccounts of a revoked or deleted site, which makes their tokens invalid."""
         # Not from the cache, because the site may just have been invited again.
         found = await self._client.find(kinds.FEDERATED_SITE, None, name)
         if found is None or view_site(found).revoked:

@@ -27,7 +27,10 @@ _log = logging.getLogger(__name__)
 
 
 def network_policy(owner: Owner, settings: HubSettings) -> Manifest:
-    """Allow a tracker to reach only what the hub's administrator configured."""
+    """Return the NetworkPolicy of the pod that logs a job to MLflow.
+
+    The pod may connect only to the destinations that the hub's administrator has configured.
+    """
     spec = {
         "podSelector": {"matchLabels": pod_selector(owner, TRACKER)},
         "policyTypes": ["Ingress", "Egress"],

@@ -45,9 +45,9 @@ def offered_until(job: SiteJobView, policy: SitePolicySpec | None) -> datetime |
 
 
 def find_refusal(job: SiteJobView) -> Objection | None:
-    """Return the objection that the researcher sees if hospital staff have declined a job, and otherwise None.
+    """Return a reason code and a message for the researcher if hospital staff have declined a job; otherwise None.
 
-    It has the reason that was given, but never the person's name.
+    The message includes the reason that the staff gave, but not the name of the person who declined.
     """
     if not job.decliner:
         is_standing = job.was_declined and not job.approver

@@ -185,9 +185,10 @@ class _Patients:
         return bool(self._index.find_patient(name))
 
     def fitting(self, name: str, role: re.Pattern[str] | None = None) -> set[str]:
-        """Return the patients who have this name, or a case, file or folder with it.
+        """Return the patients who have this name, or who have a case, file or folder with this name.
 
-        If the name's column has a `role`, matches of that kind take precedence.
+        `role` says whether the heading of the name's column in the opt-out list stands for patients, cases or files.
+        Matches of that kind take precedence.
         """
         as_patient = self._patients_of(self._index.find_patient(name))
         as_case = self._unless_everybody(self._patients_of(self._index.find(name)))
@@ -232,7 +233,10 @@ class _Patients:
 
     @cached_property
     def _similar(self) -> tuple[dict[str, set[str]], dict[str, set[str]]]:
-        """Two indexes of the patients: by the normalised spellings of their names, and of the names' fragments."""
+        """Two indexes for finding patients by a similar name, each from a normalised spelling to a set of patients.
+
+        The first has the whole names of patients, cases, files and folders. The second has fragments of these names.
+        """
         wholes: dict[str, set[str]] = defaultdict(set)
         parts: dict[str, set[str]] = defaultdict(set)
         for case in self._cases:

@@ -99,7 +99,7 @@ class Plan(Frozen):
 
     @property
     def output_names(self) -> tuple[str, ...]:
-        """What each output of a network for regions stands for. With softmax, the first is the background."""
+        """The name of each output channel of a segmentation network: the regions, after "background" with softmax."""
         regions = self.data.region_names
         return ("background", *regions) if self.training.activation == "softmax" else regions
 
@@ -124,7 +124,10 @@ class Plan(Frozen):
 
     @property
     def allowed_metrics(self) -> int:
-        """The largest `evaluation.maxMetrics` that hub and sites accept, because metrics leave without noise."""
+        """The largest value of `evaluation.maxMetrics` that the hub and the sites accept for this plan.
+
+        The number of metrics is limited because they leave a site without noise.
+        """
         return needed_metrics(len(self.data.regions or ())) if self.model.is_built_in else MOST_METRICS
 
     def canonical(self) -> bytes:

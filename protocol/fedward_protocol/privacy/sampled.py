@@ -21,7 +21,7 @@ class Sampling:
 
     @classmethod
     def of(cls, plan: Plan, patients: int) -> Sampling:
-        """Return the steps of all planned rounds at a site with so many training patients."""
+        """Return the sampling rate and the total number of steps for a site with `patients` training patients."""
         training = plan.training
         steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
         return cls(min(1.0, training.batch_size / patients), steps * max(1, plan.rounds.count))
@@ -29,8 +29,8 @@ class Sampling:
     def noise_multiplier(self, settings: DifferentialPrivacy) -> float:
         """Return the job's noise multiplier if it sets one, or else the smallest that keeps ε within its target.
 
-        The search is accurate to 0.1 %. That of dp-accounting is not used, because it has one discretisation for all
-        multipliers.
+        The multiplier is found by bisection, to within 0.1 %. The search function of the package dp-accounting is not
+        used, because it would discretise the privacy loss with the same step for all multipliers.
         """
         if settings.noise_multiplier is not None:
             return settings.noise_multiplier

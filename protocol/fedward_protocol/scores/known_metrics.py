@@ -148,7 +148,10 @@ def by_relevance(names: Iterable[str], chosen: str = "") -> list[str]:
 
 
 def _recognised(name: str) -> Metric | None:
-    """Return the metric with this name, or else the last one that the name mentions."""
+    """Return the well-known metric that `name` equals or mentions, as `val_dice` mentions Dice; otherwise None.
+
+    If the name mentions several metrics, the one that comes last in the table of metrics is returned.
+    """
     if name in _BY_NAME:
         return _BY_NAME[name]
     spelled = f"_{'_'.join(_words(name))}_"

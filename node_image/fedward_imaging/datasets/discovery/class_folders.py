@@ -62,7 +62,11 @@ def with_folder_classes(
 
 
 def _without_outer_folders(paths: Sequence[_Folders], classes: Sequence[str]) -> list[_Folders]:
-    """Remove leading folders that are no classes: an unpacked archive's top folder, and folds, parts and splits."""
+    """Remove from each path the leading folders that do not stand for classes.
+
+    These are the single top folder of an unpacked archive, folders of splits such as train and test, and numbered
+    portions of a data set such as fold_0.
+    """
     while names := sorted({path[0] for path in paths if path}):
         is_archive = len(names) == 1 and all(len(path) > 1 for path in paths)
         are_splits = len({split_within(name) for name in names} - {None}) == len(names) > 1

@@ -76,7 +76,7 @@ def _count_derived(found: Sequence[Case], wanted: Sequence[Case]) -> int:
 
 
 def rough_pattern(base: Path, paths: Sequence[Path]) -> str:
-    """Return a pattern for files that are named alike, as a start for a person to correct."""
+    """Return a draft of a path pattern for dataset.json that fits similarly named files, for a person to correct."""
     depth = len(paths[0].parts)
     files = list(enumerate(path for path in paths if len(path.parts) == depth))
     before, star, after = "/".join(_text(column, {}) for column in _columns(base, files)).rpartition("*")

@@ -1,7 +1,7 @@
-"""What a site releases of a subgroup of its test patients, and the estimates that follow from several sites'.
+"""The sums that a site releases for a subgroup of its test patients, and the estimates pooled from several sites.
 
-A subgroup has no histogram: its cells would differ from those of all patients by single scores. The AUC is therefore
-that of the pairs of a positive and a negative case at the same site.
+No histogram of scores is released for a subgroup, because comparing it with the histogram of all patients could reveal
+single scores. A subgroup's AUC therefore compares positive with negative cases only within each site.
 """
 
 from __future__ import annotations
