@@ -1,13 +1,17 @@
-"""Starts programs as forks of one process that has imported their slow modules: for `fedward run`, on Linux.
+"""A fork server, with which `fedward run` on Linux starts training programs without repeating their slow imports.
 
     python -m fedward.forkserver SOCKET MODULE...                the server
-    python forkserver.py [--socket SOCKET] PROGRAM [ARGUMENTS]   in place of: python -m fedward PROGRAM [ARGUMENTS]
+    python forkserver.py [--socket SOCKET] PROGRAM [ARGUMENTS]   a client, for: python -m fedward PROGRAM [ARGUMENTS]
 
-The second is a small process that stands for the program: it hands over its surroundings, passes signals on and ends as
-the program ends; if it is killed, so is the program, with its children. Without a server it becomes the program itself.
-multiprocessing's fork server serves only the process that started it and its children, and runs only functions.
+The server imports the modules once, and forks a process for each program. It does nothing else, so a fork inherits no
+gRPC thread, connection or key, and nothing of another fork.
 
-The server only imports. So a fork inherits no gRPC thread, connection or key, and nothing of another fork.
+The client is a small process that represents the program to its caller. It hands over its standard streams, working
+folder and environment, forwards signals, and ends as the program ends. If it is killed, so are the program and its
+children. Without a server, the client becomes the program itself.
+
+multiprocessing's fork server is not used, because it serves only the process that started it and that process's
+children, and runs only functions.
 """
 
 from __future__ import annotations
@@ -95,7 +99,10 @@ def _listen(address: Path) -> socket.socket:
 
 
 class _Program:
-    """A running program and the socket of its client. Importing `dataclasses` would slow down each client."""
+    """A program that the fork server is running, and the socket of the client that requested it.
+
+    This is no dataclass, because importing `dataclasses` would slow down the start of each client.
+    """
 
     def __init__(self, process: int, client: socket.socket) -> None:
         self.process = process

@@ -123,7 +123,11 @@ def _names_in(sources: Iterable[str], arguments: Iterable[str]) -> set[str]:
 
 
 def _strings_in(source: str) -> Iterator[str]:
-    """Yield a module's strings, except those like the dots of `name.split(".")` and of `f"{name}.{ending}"`."""
+    """Yield the string literals in a module's source code that could be paths.
+
+    Literals that only serve to process text are skipped, such as the dots in `name.split(".")` and
+    `f"{name}.{ending}"`.
+    """
     with suppress(SyntaxError, ValueError):
         no_paths: set[ast.AST] = set()
         for node in ast.walk(ast.parse(source.removeprefix("\ufeff"))):

@@ -21,7 +21,7 @@ def whole(shape: Sequence[int]) -> Box:
 
 
 def shape_of(box: Box) -> tuple[int, ...]:
-    """Return the voxels along each axis."""
+    """Return a box's number of voxels along each axis."""
     return tuple(side.stop - side.start for side in box)
 
 

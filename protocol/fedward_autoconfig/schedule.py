@@ -275,7 +275,11 @@ def _uses_muon(draft: Draft) -> bool:
 
 
 def _narrowing(draft: Draft) -> float:
-    """Return how many times narrower the job has made a DynUNet than the effort `full` would (Yang et al., 2021)."""
+    """Return the factor by which the job's DynUNet has fewer first-stage filters than the default for `full` effort.
+
+    The factor is 1 for another network, a quick job, or a job with privacy noise. See Yang et al. (2021) on how
+    training settings scale with a network's width.
+    """
     if draft.is_quick or draft.has_noise or draft.get("model.network.name") != "DynUNet":
         return 1
     filters: list[int] = draft.get("model.network.args.filters") or [FULL_FILTERS]

@@ -1,4 +1,8 @@
-"""What every part of Fedward shares: the plan, the wire, tensors, identities and reasons."""
+"""The code that all parts of Fedward share.
+
+It defines the plan, the gRPC messages, the tensor files, the identities of sites and jobs, and the codes that say why
+something was refused.
+"""
 
 from fedward_protocol import moved
 

@@ -91,7 +91,10 @@ def slice_features(data: Data) -> int:
 
 
 def case_features(data: Data, training: Training) -> int:
-    """Return the number of inputs of the linear head; a volume has the mean and the maximum over its slices."""
+    """Return the number of features of one case, which are the inputs of the classifier's linear head.
+
+    A volume has twice as many as a picture: the mean and the maximum of each feature over its slices.
+    """
     return slice_features(data) * (2 if has_volumes(training) else 1)
 
 

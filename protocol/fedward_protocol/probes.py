@@ -117,7 +117,10 @@ _TRIM_THRESHOLD, _MMAP_THRESHOLD, _ARENA_MAX = -1, -3, -8  # mallopt(3)
 
 
 def keep_chunk_buffers() -> None:
-    """Let glibc reuse freed buffers of a few MiB, instead of mapping and clearing new pages for each chunk."""
+    """Make glibc reuse freed buffers of a few MiB, such as the chunks in which models and updates are transferred.
+
+    Otherwise it would map and clear new pages for each chunk.
+    """
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
         mallopt(_ARENA_MAX, 1)

@@ -19,7 +19,7 @@ _log = logging.getLogger(__name__)
 
 
 class Listener:
-    """Serves at one address.
+    """Runs the aggregator's gRPC server, and restarts it when a certificate authority (CA) is no longer trusted.
 
     TLS verifies a certificate only when a connection opens, so whoever had a leaked CA's key would stay connected after
     the CA was replaced. Restarting the server ends that. Sites reconnect at once, and resume their transfers.

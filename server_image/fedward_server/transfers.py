@@ -1,4 +1,4 @@
-"""Send models and receive updates."""
+"""The aggregator's gRPC methods that send models to the sites and receive the sites' updates."""
 
 from __future__ import annotations
 

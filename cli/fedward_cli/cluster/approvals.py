@@ -178,7 +178,7 @@ def site_request(site: str, run: Kubectl = kubectl) -> Request:
 
 
 def approve_site(request: Request, run: Kubectl = kubectl) -> None:
-    """Approve exactly the request that was shown.
+    """Approve a site's certificate signing request, in the version that the user was shown.
 
     Raises:
         ClusterError: The request has changed since it was read.

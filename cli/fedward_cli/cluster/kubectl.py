@@ -54,7 +54,10 @@ class ForbiddenError(ClusterError):
 
 
 class KindUnknownError(ClusterError):
-    """The cluster does not have this resource type: Fedward is not installed there, or only the other side of it."""
+    """The cluster does not have this resource type.
+
+    Either Fedward is not installed there, or a hub's resource was requested from a site's cluster, or the reverse.
+    """
 
 
 class AwayError(ClusterError):

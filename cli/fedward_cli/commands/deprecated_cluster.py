@@ -13,7 +13,7 @@ from fedward_cli.deprecated.output import Format, Output, show, show_next
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands that take no run folder."""
+    """Add the deprecated commands `sites` and `backup` to the CLI, hidden from `--help`."""
     app.command(hidden=True)(sites)
     app.command(hidden=True)(backup)
 

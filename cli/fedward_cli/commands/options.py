@@ -71,7 +71,10 @@ Job = Annotated[str, typer.Argument(metavar="JOB", help="Name of a FederatedJob,
 
 
 def is_folder(job: str, cluster_option: object) -> bool:
-    """Return whether JOB is the folder of a local run, and not the name of a FederatedJob."""
+    """Return whether the command's argument `job` is the folder of a local run, and not the name of a FederatedJob.
+
+    A folder counts only if `cluster_option`, the value of an option such as `--namespace`, is not set.
+    """
     if Path(job).is_dir() and not cluster_option:
         if (Path(job) / "run" / "plan.json").exists() or (Path(job) / "result.json").exists():
             return True

@@ -73,7 +73,7 @@ class Folder:
         return self.run / "ended" / process
 
     def refusal(self, process: str) -> tuple[str, str] | None:
-        """Return reason and sentence from a process's termination log, if it wrote any."""
+        """Return the reason code and the message that a process wrote to its termination log; None if it wrote none."""
         try:
             reason, _, detail = self.termination_log(process).read_text(encoding="utf-8").partition(": ")
         except OSError:

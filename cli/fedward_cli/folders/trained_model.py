@@ -30,7 +30,7 @@ _WEIGHTS = "models/model.safetensors"
 
 @dataclass(frozen=True, slots=True)
 class TrainedModel:
-    """A model of the built-in task.
+    """The plan and the weights file of a model that a built-in task has trained.
 
     Attributes:
         run: The folder of its run; None for a bundle alone.
@@ -56,10 +56,10 @@ class _Attempt(Record):
 
 
 def open_model(path: Path) -> TrainedModel:
-    """Find a model's plan and weights.
+    """Return the plan and weights file of the trained model at `path`, such as a run's folder or a bundle.
 
     Raises:
-        InputError: there is no complete model of the built-in task.
+        InputError: the model is incomplete, or was trained by a script or a MONAI bundle instead of a built-in task.
     """
     model = _find(path)
     source = model.plan.model
@@ -211,7 +211,11 @@ def _delivered(run: Folder, bundle: Path) -> bool:
 
 
 def _has_same_trained_tensors(run: Folder, weights: Path) -> bool:
-    """Return whether weights are a run's model, apart from what a bundle adds or leaves out."""
+    """Return whether the file `weights` holds each trained tensor of a run's model unchanged.
+
+    The L-BFGS solver's state, the statistics of the scans, and any further tensors in `weights` are ignored. The result
+    is False if the run has no readable plan.
+    """
     try:
         own, bundled = TensorFile(run.model), TensorFile(weights)
     except (OSError, RefusedError):

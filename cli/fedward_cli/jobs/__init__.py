@@ -1,1 +1,1 @@
-"""Build, read, check and save the FederatedJob of a command."""
+"""Build the FederatedJob that a CLI command works on from options or a job file, check it, and save it."""

@@ -87,7 +87,10 @@ class SiteFiles:
 
 
 def erase_departed(folder: Folder) -> None:
-    """Complete the erasure of the patients who opted out during a run. Its gateways must have stopped."""
+    """Erase what a local run's folder still holds of the patients who opted out during the run.
+
+    Call this only after the run's gateways have stopped.
+    """
     drop_adopted_fingerprints(folder, folder.read_plan())
     for site in folder.read_plan().sites:
         files = SiteFiles(folder, site)

@@ -54,7 +54,10 @@ def _numbered(name: str) -> dict[int, Path]:
 
 
 def _claim(name: str, number: int) -> Path:
-    """Create the first free folder from this number on, so that commands started together get one each."""
+    """Create and return the first folder `runs/NAME-N` that does not exist yet, counting N up from `number`.
+
+    For N = 1 the folder is `runs/NAME`. Creating a folder is atomic, so commands that start together get one each.
+    """
     RUNS.mkdir(exist_ok=True)
     while True:
         path = RUNS / (name if number == 1 else f"{name}-{number}")

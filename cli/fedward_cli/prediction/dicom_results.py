@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 def identify(weights: Path) -> Algorithm:
-    """Describe a model for the DICOM-SEG files that it makes."""
+    """Return Fedward's version and the SHA-256 of a model's weights, which name the algorithm in DICOM results."""
     with weights.open("rb") as file:
         return Algorithm(version("fedward"), hashlib.file_digest(file, "sha256").hexdigest())
 

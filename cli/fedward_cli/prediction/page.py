@@ -35,7 +35,9 @@ class _Card:
 
 
 class OutlinesPage:
-    """Collects the page while scans are predicted. A result is drawn only if it is among the most doubtful so far.
+    """Builds the page `outlines.html` while `fedward predict` segments scans.
+
+    The page draws the predictions that most need a review: first those with warnings, then the least confident.
 
     Args:
         channels: the names of the model's channels, in its order.
@@ -51,7 +53,7 @@ class OutlinesPage:
         self._noted = 0
 
     def add(self, name: str, prediction: Prediction) -> None:
-        """Count a result, and draw it if it belongs on the page."""
+        """Count a scan's prediction, and draw it if it is among those that most need a review so far."""
         self._written += 1
         self._noted += bool(prediction.warnings)
         found = [size for size in prediction.sizes if size.voxels]

@@ -32,7 +32,10 @@ class Example:
 
 
 def read_examples(out: Path, *, is_2d: bool = False) -> list[Example]:
-    """Read `examples/SITE.npz`; damaged files are left out."""
+    """Return the report's example slices, drawn from each site's `examples/SITE.npz` in the run's folder `out`.
+
+    Damaged files are skipped.
+    """
     found: list[Example] = []
     for path in sorted((out / EXAMPLES).glob("*.npz")):
         import numpy as np

@@ -50,7 +50,10 @@ def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdic
 
 
 def _refuse_next_chain(log: Path, out: Path, head: str) -> None:
-    """Raise an InputError if the audit log `log` was begun by archiving the log that was last exported to `out`."""
+    """Raise an InputError if `log` is the successor of the audit log that was last exported to the folder `out`.
+
+    A gateway begins such a successor, with a new hash chain, when its log is archived.
+    """
     genesis, earlier = read_genesis(log), read_genesis(out)
     if genesis and earlier and genesis.follows and genesis.follows["chain"] == earlier.chain:
         raise InputError(

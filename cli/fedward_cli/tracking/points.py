@@ -1,4 +1,4 @@
-"""Rounds of a run as points for charts, and TensorBoard's event files of them."""
+"""Convert a run's rounds into the data points of charts, and write these as TensorBoard event files."""
 
 from __future__ import annotations
 

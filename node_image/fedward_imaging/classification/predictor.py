@@ -1,4 +1,4 @@
-"""Classify scans without labels."""
+"""Apply a trained classifier to new scans, which need no labels."""
 
 from __future__ import annotations
 

@@ -57,7 +57,10 @@ class PixelFormat:
         return np.dtype(f"<{self.kind}{max(self.bits_allocated // 8, 1)}")
 
     def check_size(self) -> None:
-        """Refuse a size before memory is allocated for it."""
+        """Raise a DicomError if the declared image size or bit depth is invalid or too large.
+
+        Call this before allocating memory for the pixels.
+        """
         if min(self.rows, self.columns, self.frames) < 1:
             raise DicomError("an image has no rows, columns or frames; export the series again")
         if self.rows * self.columns > MOST_PIXELS or self.frames > MOST_FRAMES:
@@ -108,7 +111,7 @@ def read_plain(source: Source, offset: int, pixels: PixelFormat, indices: Iterab
 
 
 class Decoder:
-    """The frames of a file that was parsed with its pixels."""
+    """Decodes the frames of a DICOM file that was parsed together with its pixel data."""
 
     def __init__(self, file: Attributes, pixels: PixelFormat) -> None:
         pixels.check_size()
@@ -211,7 +214,10 @@ def _declared_size(stream: bytes, syntax: uid.UID) -> tuple[int, ...]:
 
 
 def _bare_image(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> Dataset:
-    """Wrap one frame without identifiers, and without anything that makes a decoder rescale or invert it."""
+    """Build a minimal DICOM object around one compressed greyscale frame, to be passed to a decoder.
+
+    It has no patient identifiers, and no attribute that would make the decoder rescale or invert the values.
+    """
     image = Dataset()
     image.file_meta = FileMetaDataset()
     image.file_meta.TransferSyntaxUID = syntax

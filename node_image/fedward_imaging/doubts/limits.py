@@ -3,9 +3,9 @@
 A limit lies some standard deviations from the mean of the validation cases, on a logarithmic scale. A quantile could
 not be pooled over sites, and would be the value of one patient.
 
-The statistics are stored in the model's calibration tensor, `VALIDATION_PROFILE`. Its first row describes how far
-validation scans lie from the training scans. Two rows for each region follow: one for the confidence of its good
-results, and one with a vote on whether the model finds it in nearly every scan.
+The model stores the validation statistics in an extra tensor beside its weights. Its first row describes how far
+validation scans lie from the training scans. Two rows for each region follow: one for the model's confidence in its
+good segmentations, and one with the sites' vote on whether the model finds the region in nearly every scan.
 
 This module needs no torch, so that the hub can write reports.
 """
@@ -64,9 +64,10 @@ def first_rows(regions: int) -> NDArray[np.float32]:
 
 
 def distance_row(distances: ArrayLike) -> NDArray[np.float32]:
-    """Encode how far a site's validation scans lie from the training scans, as a row of the calibration tensor.
+    """Summarise how far the features of a site's validation scans lie from those of the training scans.
 
-    The row holds the first two moments of the distances' logarithms.
+    The result is one row of the model's tensor of validation statistics, from which the limit for flagging an unusual
+    scan is computed. It encodes the mean and the mean square of the distances' logarithms.
     """
     return _write_moments(distances)
 
@@ -82,7 +83,8 @@ def confidence_row(confidences: ArrayLike) -> NDArray[np.float32]:
 def presence_row(is_found: Sequence[bool]) -> NDArray[np.float32]:
     """Encode whether the model finds a region in nearly all validation cases of a site.
 
-    The result is a row of the calibration tensor, which the hub averages over the sites.
+    The result is one row of the model's tensor of validation statistics, which the hub averages over the sites. From
+    that average follows whether a prediction without this region is flagged as doubtful.
     """
     return write_row([sum(is_found) >= _NEARLY_ALL * len(is_found), 0])
 

@@ -143,7 +143,10 @@ class Catalogue:
         return map(_unpack, self._column("SELECT drawing FROM found"))
 
     def _join_parts_of_series(self) -> None:
-        """Join studies over which an anonymiser has spread one series."""
+        """Merge studies that each hold some slices of the same series, if those slices form one volume.
+
+        An anonymiser can cause this by giving the files of one series different study UIDs.
+        """
         spread = "SELECT patient, series FROM images GROUP BY patient, series HAVING COUNT(DISTINCT study) > 1"
         for patient, series in self._database.execute(spread).fetchall():
             parts = self._headers_by_study("patient = ? AND series = ?", patient, series)

@@ -67,7 +67,7 @@ class ImageFile:
 
     @property
     def affine(self) -> Affine:
-        """The affine on the closest RAS axes."""
+        """The voxel-to-world affine of the image once its axes are reordered and flipped to be closest to RAS."""
         return self.grid.ras_affine
 
     @property
@@ -82,7 +82,10 @@ def unreadable(detail: str, remedy: str = "") -> RefusedError:
 
 
 def check_size(shape: Iterable[int]) -> None:
-    """Refuse a header's shape before memory is allocated for it."""
+    """Raise a RefusedError if the shape in a file's header is that of no image, or has too many voxels.
+
+    Call this before allocating memory for the voxels.
+    """
     sizes = tuple(map(int, shape))
     if len(sizes) < 2 or min(sizes) < 1:
         raise unreadable(f"a file has {sizes} voxels and is no 2D or 3D image", "export it again")

@@ -70,7 +70,7 @@ def _read(path: Path, ending: str, labels: Set[int] | None) -> ImageFile:
 
 
 def read_grid(path: Path) -> Grid | None:
-    """Read only a file's header; None if that fails, for which `read_file` gives the reason."""
+    """Return an image's voxel grid from its file's header alone; None if it is unreadable or invalid."""
     try:
         grid = _read_grid(path, formats.ending_of(path.name))
         check_size(grid.shape)

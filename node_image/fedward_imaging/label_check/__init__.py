@@ -1,1 +1,4 @@
-"""What the tasks share when they compare a model with the labels of a site."""
+"""The parts of the label check that segmentation and classification share: ranking cases, and drawing them.
+
+The label check compares a site's labels with a model's predictions, to find labels that may be wrong.
+"""

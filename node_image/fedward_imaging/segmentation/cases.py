@@ -166,7 +166,7 @@ class _Case:
 
 @dataclass(frozen=True, slots=True)
 class _Patient:
-    """An `Item` that returns any of a patient's cases."""
+    """A training example that stands for one patient: each call loads one of the patient's cases at random."""
 
     cases: Sequence[_Case]
 

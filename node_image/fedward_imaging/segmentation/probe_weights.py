@@ -1,4 +1,7 @@
-"""The frozen backbone of a DINOv2Probe. A bundle has a copy, so that prediction needs no download."""
+"""Find the weights file of the frozen DINOv2 backbone on which a DINOv2Probe, a linear head, segments.
+
+A bundle has its own copy of that file, so that prediction needs no download.
+"""
 
 from __future__ import annotations
 

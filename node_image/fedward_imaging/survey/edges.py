@@ -33,7 +33,7 @@ class Edges:
 
 
 def measure_edges(image: NDArray[np.float32], foreground: NDArray[np.bool_]) -> Edges:
-    """Reduce a scan (channels, X, Y, Z) and its labelled voxels to a few kilobytes."""
+    """Return coarse maps of the edge strength in a scan (channels, X, Y, Z) and in its mask, `foreground`."""
     in_scan = np.mean([_strength(channel) for channel in image], axis=0)
     return Edges(in_scan.astype(np.uint8), _strength(foreground).astype(np.uint8))
 

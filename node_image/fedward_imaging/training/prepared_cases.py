@@ -34,7 +34,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class CaseReader:
-    """Returns the arrays of a prepared case.
+    """A function, `read`, that returns the arrays of one preprocessed case, and the memory that it needs.
 
     Attributes:
         nbytes: the memory that each call takes; 0 if the case is in the cache.

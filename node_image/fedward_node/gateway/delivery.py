@@ -194,7 +194,8 @@ class Deliveries:
         A file that is stored already is not replaced.
 
         Raises:
-            RefusedError: the job has not delivered a model, the file is not what it may be, or there is no room.
+            RefusedError: the job has not delivered a model, the file's name or size is not allowed, or there is no
+                room.
         """
         header = await anext(parts, pb.OwnFilePart())
         file = _kept_file(header.file)

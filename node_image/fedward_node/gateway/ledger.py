@@ -181,7 +181,7 @@ class Ledger:
         A trainer that has lost its state repeats a round with other noise. The loss of such a second update is added.
 
         Args:
-            dataset: the data set's name in the site's policy. The costs of `charge` are counted separately.
+            dataset: the data set's name in the site's policy. The ε of the gateway's filters is counted separately.
             update: the job's uid, the round and the digest; the same update is charged once.
             epsilon: the job's ε up to this round; 0 if the trainer reports none.
             delta: the job's δ up to this round; 0 if the trainer reports none.
@@ -191,7 +191,7 @@ class Ledger:
             A patient's ε over all jobs on the data set.
 
         Raises:
-            RefusedError: as for `charge`.
+            RefusedError: the data set's privacy budget would be exceeded, or the ledger cannot be written.
         """
         with self._transaction() as connection:
             return _charge_reported(connection, _Group(dataset), update, epsilon, delta, budget)
@@ -218,7 +218,7 @@ class Ledger:
             loss: the patients' (ε, δ) that the trainer reports.
 
         Returns:
-            The spent ε of whole updates, as from `charge`, and of patients, as from `charge_reported`.
+            The data set's total ε from the filters (None if an update had no such ε), and its total ε for one patient.
         """
         update = (token.job.uid, round_number, digest)
         release = _release_id(token.job.uid, token.attempt, round_number, digest, released)
@@ -235,17 +235,17 @@ class Ledger:
 
         Args:
             token: names job, data set and budget.
-            noise: the job's guarantee.
+            noise: the job's `evaluation.noise`, with the ε and δ of all its scores.
             model: digest of the evaluated model.
             drawn: the serialised scores, with newly drawn noise.
             is_test: whether they are of the test patients.
 
         Returns:
             The scores that were recorded first for this model, so that a repetition reveals nothing new. None if the
-            job has already sent as many evaluations as its guarantee covers.
+            job has already sent as many evaluations as that ε covers.
 
         Raises:
-            RefusedError: as for `charge`.
+            RefusedError: the data set's privacy budget would be exceeded, or the ledger cannot be written.
         """
         with self._transaction() as connection:
             query = "SELECT model, released FROM scores WHERE (plan, is_test) = (?, ?)"
@@ -312,7 +312,7 @@ class Ledger:
             return _reported(connection, _Group(dataset, same_patients))[0]
 
     def reported_delta(self, dataset: str) -> float:
-        """Return a patient's δ over all jobs on a data set; `reported` returns the matching ε."""
+        """Return the δ of differential privacy that all jobs on a data set together have cost one patient."""
         with self._transaction() as connection:
             return _reported(connection, _Group(dataset))[1]
 

@@ -175,7 +175,7 @@ class Metrics:
         self._failed_calls.labels(call).inc()
 
     def show_budget(self, token: JobToken | Budgets) -> None:
-        """Show the budgets of the token's data set."""
+        """Set the Prometheus gauges for a data set's two ε budgets: one for whole updates, and one for a patient."""
         for unit, budget in (("update", token.budget), ("patient", token.patient_budget)):
             _show(self._budget, token.dataset, unit, budget.epsilon if budget else None)
 
@@ -205,7 +205,7 @@ class Metrics:
         self._read_ledger.call = show_or_clear
 
     def watch_volumes(self, folders: Mapping[str, Path]) -> None:
-        """Show the free space of folders, by name."""
+        """Publish the free and total bytes of each folder's volume as Prometheus gauges, labelled with its key."""
         for name, folder in folders.items():
             if folder.is_dir():
                 self._free.labels(name).set_function(lambda folder=folder: _disk_usage(folder)[2])  # type: ignore[misc]
@@ -217,12 +217,12 @@ class Metrics:
 
 
 class JobMetrics:
-    """Metrics of one job and its trainer.
+    """The gateway's Prometheus metrics for one job and its trainer.
 
     Attributes:
-        streams: number of the trainer's streams; two while a broken one is cleaned up.
+        streams: the number of the trainer's open gRPC streams; two while a broken one is cleaned up.
         score: the metric by which the job chooses the best model.
-        most_metrics: number of the trainer's metrics that get a series.
+        most_metrics: the most evaluation metrics, such as Dice, that get a Prometheus series.
     """
 
     def __init__(self, metrics: Metrics, key: tuple[str, str]) -> None:

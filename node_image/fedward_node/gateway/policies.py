@@ -52,9 +52,10 @@ class Policies:
         return None if facts is None else _datasets(facts)
 
     def removed(self) -> dict[str, list[str]]:
-        """Map each removed data set that has spent privacy budget to the later data sets that may be it, renamed.
+        """Map each data set that left the policy after spending privacy budget to the data sets added after it.
 
-        A data set is no longer listed once `settle` has been called for it.
+        Any of those could be the removed data set under a new name. A data set is no longer listed once an
+        administrator has stated its new name, or that it has none.
         """
         offered, order = self.offered(), self._order()
         if offered is None or order.keys() <= offered:

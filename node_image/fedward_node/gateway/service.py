@@ -252,7 +252,11 @@ class Gateway:
 
     @asynccontextmanager
     async def _authorized(self, context: grpc.aio.ServicerContext[Any, Any], call: str) -> AsyncIterator[JobToken]:
-        """Return the call's job token if it is valid, and end the call with a reason if anything fails."""
+        """Verify a gRPC call's job token, and yield it for the `with` block that handles the call.
+
+        If the token is refused, or the block raises a refusal, loses the hub or fills the disk, the call is aborted
+        with the reason.
+        """
         job = None
         try:
             now = datetime.now(UTC)

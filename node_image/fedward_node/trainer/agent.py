@@ -177,7 +177,10 @@ class Agent:
         return await self._read_data()
 
     async def _read_data(self) -> Cases:
-        """Start the program, and report the cohort that it finds."""
+        """Start the training program, wait until it has read the data set, and return the cases that it reports.
+
+        If the job keeps a cohort, that is then sent to the gateway.
+        """
         try:
             cases = await self._program.start()
         except RefusedError:
@@ -434,7 +437,7 @@ class Agent:
         self._session.report(pb.Progress(round=round_number, stage=stage, fraction=fraction, loss=loss))
 
     async def _retry(self, attempt: Callable[[bytes], Awaitable[T]]) -> T:
-        """Repeat an attempt, which gets the current job token, until it succeeds or a retry would not help."""
+        """Call the function `attempt` with the current job token until it succeeds, or a retry would not help."""
         throttle, failures = LogThrottle(), 0
         while True:
             token = self._gateway.read_token()
@@ -452,7 +455,7 @@ class Agent:
 
 
 def _may_resume(error: BaseException | None) -> bool:
-    """Return whether another trainer may continue the job after a session has ended with this error."""
+    """Return whether another trainer may continue the job after this trainer has ended with `error`."""
     return not isinstance(error, RefusedError) or error.reason in (Reason.OLD_ATTEMPT, Reason.JOB_TOKEN_EXPIRED)
 
 

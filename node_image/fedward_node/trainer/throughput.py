@@ -63,6 +63,9 @@ class Throughput:
         return throughput
 
     def mostly_waits(self, measured: pb.Throughput) -> bool:
-        """Return whether the program waits for data more than it trains; False until half a window is measured."""
+        """Return whether the training program spends more than half of its time waiting for data.
+
+        The result is False until the recent measurements span half a minute.
+        """
         is_settled = bool(self._recent) and self._recent[-1].ended - self._recent[0].ended >= WINDOW_S / 2
         return is_settled and measured.data_wait_ratio > 0.5

@@ -35,7 +35,10 @@ class Watchdog:
         self._is_between_steps = False
 
     def begin(self, kind: Hashable) -> None:
-        """Start to time a task; tasks of one kind do the same work."""
+        """Start to time one of the training program's tasks, such as a round.
+
+        Tasks with an equal `kind` do the same work, so their timings are comparable.
+        """
         self._kind, self._heard_at = kind, self._clock()
         self._reports = self._steps = 0
         self._is_between_steps = False

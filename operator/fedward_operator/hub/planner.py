@@ -116,7 +116,10 @@ class Planner:
         return files if isinstance(files, Problem) else _reference(files)
 
     async def _load(self, owner: Owner) -> Mapping[str, str] | Problem | None:
-        """Return the files of the job's ConfigMap; None if there is none."""
+        """Return the files of the ConfigMap that stores the job's plan; None if it does not exist.
+
+        Return a problem if a ConfigMap of that name belongs to something else.
+        """
         name = naming.plan(owner.name)
         found = await self._client.find(kinds.CONFIG_MAP, owner.namespace, name)
         if found is None:

@@ -170,7 +170,7 @@ def capabilities_of(spec: FederatedJobSpec, versions: Iterable[str] = ()) -> Cap
 
 
 def given_fields(spec: FederatedJobSpec) -> dict[str, Any]:
-    """Return the fields that are set, as camelCase JSON."""
+    """Return the fields of a job's spec that are explicitly set and not None, as camelCase JSON."""
     return spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
 
 

@@ -1,4 +1,7 @@
-"""Leader election with a Lease. Our own because the official one keeps leading while the API server hangs."""
+"""Elect the leader among the operator's replicas with a Kubernetes Lease.
+
+The official Kubernetes client's election is not used, because it keeps leading while the API server hangs.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ class LeadershipLostError(Exception):
 
 
 class LeaderElection:
-    """One candidate for one Lease."""
+    """Competes for a Kubernetes Lease on behalf of this replica of the operator. The Lease's holder is the leader."""
 
     def __init__(self, client: Client, namespace: str, name: str, identity: str) -> None:
         self._client = client.with_own_queue()  # a renewal must not wait behind the controllers' requests

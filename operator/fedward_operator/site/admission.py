@@ -116,7 +116,7 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
 
 
 def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[Rejected]:
-    """Yield what a policy's privacy section demands and a plan lacks."""
+    """Yield a rejection for each requirement in the privacy section of a site's policy that the plan does not meet."""
     limits = privacy.evaluation or EvaluationLimits()
     if limits.max_metrics is not None and (plan.evaluation.max_metrics or 0) > max(limits.max_metrics, MOST_METRICS):
         text = f"the site releases at most {limits.max_metrics} metrics; lower evaluation.maxMetrics"
@@ -298,7 +298,10 @@ def _is_allowed(image: str, patterns: Sequence[str]) -> bool:
 
 
 def gpu_resource(gpus: GpuAllocation) -> str:
-    """Return the extended resource; for a MIG profile as NVIDIA's device plugin names it."""
+    """Return the name of the Kubernetes extended resource by which a pod requests these GPUs.
+
+    For a MIG profile, it is the name that NVIDIA's device plugin uses, such as nvidia.com/mig-1g.5gb.
+    """
     if gpus.mig_profile is None:
         return gpus.resource
     return gpus.resource.replace("/gpu", f"/mig-{gpus.mig_profile.replace('+', '.')}")
@@ -310,7 +313,7 @@ _DAYS_AHEAD = 16
 
 
 def next_opening(schedule: Schedule, now: datetime) -> datetime | None:
-    """Return when the next window starts; None within a window."""
+    """Return when the schedule's next time window for training starts; None if `now` lies within a window."""
     windows = list(_windows(schedule, now))
     if any(start <= now < end for start, end in windows):
         return None
@@ -318,7 +321,10 @@ def next_opening(schedule: Schedule, now: datetime) -> datetime | None:
 
 
 def closes_in(schedule: Schedule, now: datetime) -> float | None:
-    """Return the seconds until trainers have to stop; None if windows follow each other without a gap."""
+    """Return the seconds until the schedule's current time window for training ends, and trainers have to stop.
+
+    Adjoining windows count as one. The result is None if they leave no gap within the next seven days.
+    """
     end = now
     for start, until in sorted(_windows(schedule, now)):
         if start <= end < until:

@@ -235,7 +235,11 @@ class Membership:
         return self._now() < validity.ends and namespace == self._namespace
 
     async def _resume(self) -> str:
-        """Return a new token after a long outage; empty if the site has no standby token, or is no member any more."""
+        """Get a new token for the hub's API server after the site's own has expired, as in a long outage.
+
+        The request uses the standby token, which never expires and may only renew the site's token. The result is empty
+        if the site has no standby token, or is no longer a member of the federation.
+        """
         if not self._standby:
             return ""
         try:
@@ -247,7 +251,11 @@ class Membership:
             return ""
 
     async def _renew_as_member(self, token: str) -> float:
-        """Renew the token first: the certificate needs the hub's operator, and can be renewed after its expiry."""
+        """Renew the site's token and certificate if they are due, and return the seconds until the next renewal.
+
+        The token comes first, because a certificate has to wait for the hub's operator, and can still be renewed after
+        it has expired.
+        """
         files = await self._secrets.read(CERTIFICATE)
         self._trusted = ca_fingerprint(files.get("ca.crt", b""))
         if "tls.crt" in files:
@@ -283,7 +291,11 @@ class Membership:
         await self._secrets.write(TOKEN, {"token": token.encode(), **standby})
 
     async def _keep_standby(self, token: str) -> None:
-        """Store the standby token if `token` would not outlast an outage, and otherwise keep none."""
+        """Fetch and store the standby token if the site's `token` could expire during a long outage of the hub.
+
+        The standby token never expires, and may only renew the site's token. If `token` lasts long enough, a stored
+        standby token is deleted.
+        """
         validity, standby = read_token(token)[0], ""
         is_short = validity.reserve < OUTAGE
         if is_short:

@@ -99,7 +99,7 @@ class Cohort:
 
     @classmethod
     def parse(cls, text: bytes) -> Cohort:
-        """Read JSON, or raise a ValueError."""
+        """Parse a cohort from JSON, or raise a ValueError if it is invalid."""
         return _COHORT.validate_json(text)
 
     def to_json(self) -> bytes:
@@ -169,11 +169,13 @@ _COHORT = TypeAdapter(Cohort)
 
 
 class CohortRecord(Frozen):
-    """What a gateway stores about a job.
+    """What a gateway stores beside a job's cohort: the job, its data set, and when the cohort was fixed.
 
     Attributes:
-        continues: the uids of the jobs whose models this job started from, and of their ancestors.
-        model: the SHA-256 of the job's delivered model, if that was trained.
+        continues: the uids of the earlier jobs that trained the model from which this job started, directly or through
+            other jobs.
+        model: the SHA-256 of the model that the job delivered. It is None before the delivery, and if the job delivered
+            its initial model unchanged.
     """
 
     job: JobIdentity

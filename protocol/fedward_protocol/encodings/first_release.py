@@ -51,7 +51,9 @@ def largest_nbytes(model: Layout, encoding: Encoding) -> int:
 
 
 class FirstReleaseUpdate:
-    """An update from an untrusted sender, checked and memory-mapped; a `BlockSource`.
+    """Reads an update file in the bf16, int8 or sparse format of Fedward's first release, block by block.
+
+    The file is memory-mapped. It is checked against the model's tensors, because its sender is not trusted.
 
     Raises:
         RefusedError: MALFORMED or WRONG_SHAPE.

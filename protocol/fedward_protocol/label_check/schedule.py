@@ -1,4 +1,7 @@
-"""Which models the sites compare with their labels, and whether a result may leave them."""
+"""Decide whether and in which rounds the sites compare their labels with the model's predictions.
+
+This module also tells whether a job adds privacy noise, which exact results of that comparison would undermine.
+"""
 
 from __future__ import annotations
 

@@ -36,11 +36,11 @@ class AppliesTo:
 
     @property
     def names(self) -> str:
-        """The names of the tasks, joined with "and" for a message."""
+        """The names of the built-in tasks that use the marked field, joined with "and" for a message."""
         return " and ".join(task.name for task in self.tasks)
 
     def excludes(self, task: BuiltInTask) -> bool:
-        """Return whether a built-in task does not use the field."""
+        """Return whether the job field that carries this marker is meant only for built-in tasks other than `task`."""
         return bool(self.tasks) and task not in self.tasks
 
     def __get_pydantic_json_schema__(self, core_schema: Any, handler: GetJsonSchemaHandler) -> dict[str, Any]:

@@ -134,7 +134,7 @@ def rows_of(base: Path, cases: Sequence[Case]) -> list[list[str]]:
 
 
 def linking_tables(root: Path, description: Description, files: Sequence[Path]) -> Iterator[dict[str, str]]:
-    """Yield the fields of dataset.json for each table that has a column of scans and one of masks."""
+    """For each table with a column of scans and one of masks, yield the dataset.json fields that would use it."""
     paths = readable_tables(root, files)
     images = _Images(description.folder, files if paths else [])
     for path in paths:

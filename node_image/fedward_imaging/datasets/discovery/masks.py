@@ -84,7 +84,10 @@ def without_numbered_masks(images: Sequence[Path]) -> list[Path]:
 
 
 def without_previews(images: list[Path]) -> list[Path]:
-    """Leave out the pictures among one folder's images if there are volumes too."""
+    """Return only the volumes and TIFF files among one folder's images, or all images if there are none of those.
+
+    Other 2D pictures that lie beside a volume are taken for previews of it.
+    """
     volumes = [path for path in images if ending_of(path.name) in TIFF or ending_of(path.name) not in PICTURES]
     return volumes or images
 
@@ -99,7 +102,7 @@ def with_masks(case: Case, paths: Sequence[Path], prefix: str = "") -> Case:
 
 
 def has_layers(case: Case) -> bool:
-    """Return whether a case stores its labels in a way that lets them overlap."""
+    """Return whether a case's labels can overlap, because it has several mask files or 3D Slicer layers."""
     return len(case.masks) > 1 or len({layer for _, layer in _segments(case)}) > 1
 
 

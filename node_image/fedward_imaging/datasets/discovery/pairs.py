@@ -165,7 +165,10 @@ def _with_missing_mask(case: Case, description: Description) -> Case:
 
 
 def _labels(description: Description) -> Labels:
-    """Return the declared labels. If there are none, `with_legend` finds those of the label maps."""
+    """Return the labels that dataset.json declares, each with its values in a label map.
+
+    If it only names masks, these names are numbered from 1. The result is empty if it declares neither.
+    """
     given = [pattern.given.get(LABEL, "") for pattern in description.mask_paths]
     declared = dict.fromkeys(given if description.lists_cases else description.mask_names)
     names = [IGNORE if label_name(name) == IGNORE else name for name in declared if name]

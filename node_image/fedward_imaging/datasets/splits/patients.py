@@ -55,9 +55,10 @@ def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = 
 
 
 def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
-    """Return each case's patient. Cases stay together if either the data set or the job's pattern joins them.
+    """Return each case's patient.
 
-    Letter case and spaces do not tell patients apart.
+    Two cases get the same patient if the data set declares that, or if the regular expression `pattern` extracts the
+    same patient from their names. The default pattern fits BraTS and BIDS names. Letter case and spaces are ignored.
     """
     matched = [_match(pattern or _BRATS_OR_BIDS, case.name) for case in cases]
     patients = [case.patient or match or _original(case.name) for case, match in zip(cases, matched, strict=True)]

@@ -31,7 +31,8 @@ class Reading:
         wanted: the targets. A column with cells such as Effusion|Mass is replaced by one target for each finding in it.
         findings: for each target that is such a finding, the name of the column that lists it.
         tables: the tables, with a further column for each finding.
-        sources, columns: as in `Folder`.
+        sources: where the classes, patients and split come from, for `data check` to show.
+        columns: the names of the tables' columns by their use, for `data check` to show.
         proposals: the assignments of cases to patients and to splits that the tables give.
     """
 

@@ -37,7 +37,7 @@ class Candidates:
 
 
 def has_table(files: Sequence[Path]) -> bool:
-    """Return whether a folder has a table that is named for labels, even one that cannot be read."""
+    """Return whether any of the files is named like labels.csv or labels.xlsx, even if it cannot be read."""
     return any(map(is_named_labels, files))
 
 
@@ -67,7 +67,7 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
 
 
 def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
-    """Return the topmost tables of a data set, without its lists of opt-outs."""
+    """Return a limited number of a data set's table files, those nearest to `root` first, without opt-out lists."""
     paths = [path for path in files if path.suffix.lower() in READABLE_ENDINGS and not path.name.startswith("~$")]
     paths = [path for path in paths if not may_be_opt_out_list(path.relative_to(root))]
     return sorted(paths, key=lambda path: len(path.parts))[:_MOST_TABLES]
@@ -113,7 +113,11 @@ def declared_tables(files: Sequence[Path], description: Description, tables: Seq
 
 
 def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
-    """Return the topmost labels.csv, or one for each split. A workbook of that name is used only if there is no CSV."""
+    """Return the files named like labels.csv that lie least deep in a data set's folder.
+
+    Several are accepted only if each belongs to a different split. A workbook such as labels.xlsx is used only if there
+    is no such text file.
+    """
     paths = [] if description.class_folders else list(filter(is_named_labels, files))
     texts = [path for path in paths if path.suffix.lower() in (".csv", ".tsv", ".txt")]
     readable = texts or [path for path in paths if path.suffix.lower() in READABLE_ENDINGS]

@@ -28,7 +28,7 @@ _MOST_EXACT_VALUES = 4
 
 
 def is_lossy(volume: Volume) -> bool:
-    """Return whether a file's format changes its values."""
+    """Return whether a volume was read from a JPEG file, whose lossy compression changes the values."""
     return ending_of(volume.path.name) in JPEG
 
 

@@ -96,7 +96,10 @@ def fill_polygons(polygons: Sequence[ArrayLike], size: Size) -> Patch:
 
 
 def expand_runs(counts: Sequence[int], lines: int, length: int) -> NDArray[np.bool_]:
-    """Return the mask (lines, length) of alternating runs, of which the first is background."""
+    """Decode a run-length encoding into a mask of the shape (lines, length).
+
+    `counts` holds the lengths of alternating runs of background and foreground, beginning with background.
+    """
     if sum(counts) != lines * length:
         raise AnnotationError(_WRONG_RUNS)
     return np.repeat(np.arange(len(counts)) % 2 == 1, counts).reshape(lines, length)

@@ -26,7 +26,7 @@ class CaseGroups:
                 _log.warning("%s", warning)
 
     def add_to(self, scores: fedward.Scores) -> fedward.Scores:
-        """Return the scores with each case's groups."""
+        """Return `scores` with the subgroups of each scored case attached, such as its sex or scanner."""
         if not self._of_cases:
             return scores
         cases = scores.single.cases
