@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 from hack.federation.commands import run_kubectl
-from hack.federation.helm import MISSING, ROOT, VALUES, helm
+from hack.federation.helm import KIND_UNKNOWN, MISSING, ROOT, VALUES, helm
 from hack.federation.operators import end_pod, make_volume, the_pod
 from hack.kube.build import binaries
 from hack.kube.waiting import PATIENCE_S, wait_until
@@ -38,12 +38,17 @@ def plane(tmp_path_factory):
 def install(plane, tmp_path):
     """Start the manual's command with a folder of scans; its images are imported into a log."""
     kubectl = f"{binaries()}/kubectl --kubeconfig {plane.admin_kubeconfig}"
+    real_helm = f"{helm()} --kubeconfig {plane.admin_kubeconfig}"
     commands = {
         "k3s": f"""[ "$1" != kubectl ] || exec {kubectl} "${{@:2}}"
             [ "$3" != list ] || echo {EARLIER}
             echo "$@" >> {tmp_path}/ctr.log""",
-        # Simulated nodes have no logs.
-        "helm": f'exec {helm()} --kubeconfig {plane.admin_kubeconfig} "${{@/--logs/--logs=false}}"',
+        # The first run ends without the policy, as on a busy API server. Simulated nodes have no logs.
+        "helm": f"""if mkdir {tmp_path}/outran 2>/dev/null; then
+              {real_helm} "$@" --no-hooks && echo '{KIND_UNKNOWN}' >&2
+              exit 1
+            fi
+            exec {real_helm} "${{@/--logs/--logs=false}}"\n""",
         "systemctl": "exit 0",
         "nvidia-smi": 'echo "$GPUS"',
     }
@@ -88,6 +93,7 @@ def test_the_site_is_installed_and_a_second_run_changes_nothing(plane, install, 
         finally:
             script.kill()
         assert script.returncode == 0, errors
+        assert run_kubectl(plane, "get", "sitepolicies", "-n", "fedward", "-o", "name").stdout
         wait_until("the claim is bound", lambda: look(plane, "pvc", "liver-scans")["status"]["phase"] == "Bound")
         gateway = look(plane, "deployment", "fedward-gateway")
         generations.append(gateway["metadata"]["generation"])
