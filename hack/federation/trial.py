@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -31,6 +32,8 @@ HUB = "fedward"
 HOSPITALS = {"north": "hospital-north", "south": "hospital-south"}
 """The namespace of each site."""
 
+_SITE_NAMESPACES = (*HOSPITALS.values(), *map(naming.site_namespace, HOSPITALS))
+_RESEARCH, _SPARE_RESEARCH = "research", "fedward-research"
 _JOB = Path("examples/first-job.yaml")
 _CLUSTER_KINDS = "crd,clusterrole,clusterrolebinding,validatingadmissionpolicybinding,validatingadmissionpolicy"
 _SCANS = "scans"
@@ -63,7 +66,7 @@ class Trial:
 
     @property
     def namespaces(self) -> list[str]:
-        return [HUB, self.research, *HOSPITALS.values(), *map(naming.site_namespace, HOSPITALS)]
+        return [HUB, self.research, *_SITE_NAMESPACES]
 
     @property
     def common_values(self) -> Object:
@@ -102,7 +105,7 @@ def deploy(context: str, registry: str, confirmed: str, pull_secret: Path | None
     if pull_secret and not pull_secret.is_file():
         raise TrialError(f"PULL_SECRET: there is no file {pull_secret}")
     existing = _names("namespace")
-    trial = Trial(context, registry, "fedward-research" if "research" in existing else "research", pull_secret)
+    trial = Trial(context, registry, _SPARE_RESEARCH if _RESEARCH in existing else _RESEARCH, pull_secret)
     _check_cluster(trial)
     pod_template = _pod_template(trial)
     _print(f"This installs a hub and two hospitals with synthetic scans, from the images in {registry}.")
@@ -114,7 +117,7 @@ def deploy(context: str, registry: str, confirmed: str, pull_secret: Path | None
         raise TrialError(f"{error}\nRemove what was installed so far with: make undeploy") from error
 
     job = _JOB
-    if trial.research != "research":
+    if trial.research != _RESEARCH:
         job = Path("out") / _JOB.name
         job.parent.mkdir(exist_ok=True)
         job.write_text((ROOT / _JOB).read_text().replace("namespace: research", f"namespace: {trial.research}"))
@@ -125,22 +128,24 @@ def deploy(context: str, registry: str, confirmed: str, pull_secret: Path | None
 def undeploy(context: str, confirmed: str) -> None:
     """Remove the trial, also a part of one, after asking."""
     marked = f"--selector={MARK}"
-    namespaces = _names("namespace", marked)
+    namespaces = _own_namespaces()
     if not namespaces and not _names(_CLUSTER_KINDS, marked):
         _print(f"The context {context} has nothing that `make deploy` installed.")
         return
     sites = [site for site in HOSPITALS if naming.site_namespace(site) in namespaces]
     kinds = _names("crd", marked)
-    if others := _other_users(kinds, namespaces, sites):
-        raise TrialError(
-            f"nothing was removed, because these would be lost with the trial's resource types: {', '.join(others)}. "
-            "Delete them first"
-        )
-    _print(f"This deletes the namespaces {', '.join(namespaces)} with everything in them, including models.")
+    _refuse_other_users(kinds, namespaces, sites)
+    if namespaces:
+        _print(f"This deletes the namespaces {', '.join(namespaces)} with everything in them, including models.")
     if kinds:
-        _print("It also deletes the resource types and cluster roles that `make deploy` created.")
+        _print("It deletes the resource types and cluster roles that `make deploy` created.")
     _confirm("Remove the trial from", context, confirmed)
+    _refuse_other_users(kinds, namespaces, sites)  # the question may have been open for long
+    _remove(context, kinds, namespaces, sites)
+    _print("The trial is removed.")
 
+
+def _remove(context: str, kinds: Sequence[str], namespaces: Sequence[str], sites: Sequence[str]) -> None:
     # The hub's operator still runs, so it can end the jobs and revoke the sites.
     for kind in ("federatedjobs.fedward.io", "federatedsites.fedward.io"):
         if kind in kinds:
@@ -150,17 +155,31 @@ def undeploy(context: str, confirmed: str) -> None:
     for site in sites:
         granted = [each for each in rights(site) if each["kind"].startswith("ClusterRole")]
         kubectl(["delete", "--ignore-not-found", "-f", "-"], _as_list(granted))
-    kubectl(["delete", "namespace", marked, _TIMEOUT])
-    kubectl(["delete", _CLUSTER_KINDS, marked, _TIMEOUT])
+    if namespaces:
+        kubectl(["delete", "namespace", *namespaces, "--ignore-not-found", _TIMEOUT])
+    kubectl(["delete", _CLUSTER_KINDS, f"--selector={MARK}", _TIMEOUT])
     accounts = tuple(f"system:serviceaccount:{namespace}:" for namespace in namespaces)
     for request in listed(kubectl, "csr"):
         if request["spec"]["username"].startswith(accounts):
             kubectl(["delete", "csr", request["metadata"]["name"], "--ignore-not-found"])
-    _print("The trial is removed.")
+
+
+def _own_namespaces() -> list[str]:
+    """List the namespaces that `deploy` has created.
+
+    The label alone does not tell. The hub's chart also gives it to a research namespace that someone adds later.
+    """
+    marked = listed(kubectl, "namespace", f"--selector={MARK}")
+    return [
+        each["metadata"]["name"]
+        for each in marked
+        if each["metadata"]["name"] in (HUB, _RESEARCH, _SPARE_RESEARCH, *_SITE_NAMESPACES)
+        and "meta.helm.sh/release-name" not in each["metadata"].get("annotations", {})
+    ]
 
 
 def _check_cluster(trial: Trial) -> None:
-    if _names("namespace", f"--selector={MARK}"):
+    if _own_namespaces():
         raise TrialError(f"the context {trial.context} already has a trial; remove it first with: make undeploy")
     found = [each for each in kubectl(["get", _CLUSTER_KINDS, "-o", "name"]).split() if "fedward" in each]
     if found:
@@ -178,8 +197,8 @@ def _check_cluster(trial: Trial) -> None:
         raise TrialError(f"the cluster has no default StorageClass: kubectl annotate storageclass NAME {default}=true")
 
 
-def _other_users(kinds: Sequence[str], namespaces: Sequence[str], sites: Sequence[str]) -> list[str]:
-    """List the objects of the trial's resource types that are not part of the trial."""
+def _refuse_other_users(kinds: Sequence[str], namespaces: Sequence[str], sites: Sequence[str]) -> None:
+    """Raise a TrialError if the trial's resource types have objects that are not part of the trial."""
     others = []
     for kind in kinds:
         try:
@@ -192,7 +211,11 @@ def _other_users(kinds: Sequence[str], namespaces: Sequence[str], sites: Sequenc
                 others.append(f"{each['kind']} {name}")
             elif namespace is not None and namespace not in namespaces:
                 others.append(f"{each['kind']} {namespace}/{name}")
-    return others
+    if others:
+        raise TrialError(
+            f"nothing was removed, because these would be lost with the trial's resource types: {', '.join(others)}. "
+            "Delete them first"
+        )
 
 
 def _confirm(action: str, context: str, confirmed: str) -> None:
@@ -287,7 +310,7 @@ def _wait_for_loader(namespace: str) -> None:
             raise TrialError(f"the pod {_SCANS} in {namespace} was deleted; see kubectl get events -n {namespace}")
         if pod["status"]["phase"] == "Running":
             return
-        state = next((each["state"] for each in pod["status"].get("initContainerStatuses", ())), {})
+        state: Object = next((each["state"] for each in pod["status"].get("initContainerStatuses", ())), {})
         ending = state.get("terminated", {}).get("message", "").strip()
         if Reason.NETWORK_OPEN in ending:
             raise TrialError(
@@ -358,7 +381,9 @@ def _fedward(context: str, *arguments: str) -> str:
 
 
 def _run(name: str, command: Sequence[str], given: str = "") -> str:
-    done = subprocess.run(command, input=given, capture_output=True, text=True)
+    # Variables such as HELM_KUBEAPISERVER would override the context that the user has agreed to.
+    environment = {key: value for key, value in os.environ.items() if not key.startswith("HELM_KUBE")}
+    done = subprocess.run(command, input=given, capture_output=True, text=True, env=environment)
     if done.returncode:
         raise TrialError(f"{name} failed: {done.stderr.strip()}")
     return done.stdout
