@@ -161,7 +161,10 @@ class Capabilities:
         return Capabilities((*self.obstacles, *obstacles))
 
     def conflicts(self, spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-        """Yield each field of a spec, as camelCase JSON, that needs a missing capability, with cause and remedy."""
+        """Yield each field of a job that needs a feature which one of its sites or its image lacks.
+
+        `spec` is the job's spec as camelCase JSON. Each pair has the field's path, and a text with cause and remedy.
+        """
         for capability in Capability:
             row = capability.value
             if row.field is not None and self.rules_out(capability) and capability.is_needed_by(spec):

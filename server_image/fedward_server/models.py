@@ -87,7 +87,7 @@ def copy_weights(plan: Plan, source: Path, out: Path) -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Copy the job's initial weights and return the exit code."""
+    """Copy the job's initial weights from the path `--source` to the path `--out`, and return the exit code."""
     parser = argparse.ArgumentParser(prog="fedward_server.models", description=__doc__)
     for name in ("plan", "source", "out"):
         parser.add_argument(f"--{name}", type=Path, required=True)

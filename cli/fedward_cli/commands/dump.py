@@ -1,4 +1,4 @@
-"""The command `dump`, for the administrator of a hub."""
+"""The command `dump`, which prints the Kubernetes objects from which a hub can be restored."""
 
 from __future__ import annotations
 

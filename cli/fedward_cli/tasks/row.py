@@ -26,12 +26,13 @@ class TaskCommands:
 
     Attributes:
         settings: Returns the main settings that were configured automatically.
-        labels: Returns what a hospital's labels are used for, given a function that lists names.
+        labels: Returns what a hospital's labels are used for. Its second argument joins the names of regions or
+            targets into a phrase.
         describe: Returns the task's section of `result.json`, given the decision thresholds that the hub chose.
         write_bundle: Writes the delivered model in the form in which it is passed on.
         prediction: What `fedward predict` writes for each scan.
         prediction_folder: The folder name that is suggested for `fedward predict --out`.
-        purpose: Returns the words after "a model that", given a function that lists names.
+        purpose: Returns the words after "a model that". It takes the same arguments as `labels`.
         cautions: Returns the task's own warnings about what its updates reveal without noise.
         unused_fields: Returns the paths of fields that apply to the task, but have no effect on this plan.
         footprint: Estimates the cost of preprocessing a scan, given its fraction of non-zero voxels; None if the task

@@ -98,9 +98,9 @@ class ConfidenceTally:
     def rows(self, min_cases: int) -> list[list[float]]:
         """Return two lists of statistics for each region, from which the limits for flagging a prediction are derived.
 
-        The first describes the confidence in cases with a good Dice, and the second whether the model nearly always
-        finds the region. The hub averages them over the sites. A list that would describe too few patients is all
-        zeros.
+        The lists alternate, region by region. The first summarises the model's confidence in cases with a good Dice,
+        and the second how reliably it finds the region; `confidence_row` and `presence_row` define their numbers.
+        The hub averages them over the sites. A list that would describe too few patients is all zeros.
         """
         rows = np.zeros((len(self._good), 2, ROW_LENGTH))
         for pair, (region, good) in zip(rows, self._good.items(), strict=True):

@@ -33,7 +33,7 @@ class Draw:
 
     Attributes:
         corner: the crop's first voxel in the case, before it is turned.
-        matrix: indices of a turned crop to those of the case, 4 × 4; None if it is not turned.
+        matrix: the 4 × 4 matrix that maps a turned crop's voxel indices to the case's; None if it is not turned.
         source: the voxels of the case that the crop is made from.
         mirrored: the axes along which the crop is mirrored.
         contrast: the factor of each channel.

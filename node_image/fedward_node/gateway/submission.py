@@ -74,7 +74,8 @@ class _Submission:
         loss: the (ε, δ) for one patient that the trainer reports.
         context: the trainer's call, from which the update's chunks are read.
         channel: the channel to the aggregator.
-        withheld: the filters that the gateway adds itself, before those of job and policy.
+        withheld: the filters with which the gateway keeps back tensors that must not leave, such as a scan profile.
+            They run before the filters of job and policy.
     """
 
     token: JobToken

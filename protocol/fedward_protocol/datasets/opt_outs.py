@@ -52,8 +52,8 @@ class Line:
         text: the whole line, which is matched too because a name may contain a comma.
         name: the first cell, or the cell in the column of names if there is a header.
         others: the line's other cells. If the list has a header, cells with only a short number are left out.
-        role: what the column of names holds according to the header, as the pattern that its heading matches, such as
-            `name_index.PATIENT`.
+        role: the regular expression that the heading of the column of names matches. It tells what the names denote,
+            such as patients.
         is_header: the line seems to be a header.
     """
 

@@ -258,8 +258,9 @@ def _numbering(folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
 def _cases(
     scan: Path, parts: list[_Part], channels: Sequence[str], numbering: Mapping[int, str]
 ) -> list[tuple[Path, Case]]:
-    """Turn files whose names differ only in a channel suffix into one scan, or into one scan for each file.
+    """Join files whose names differ only in a suffix into one scan, unless the suffixes do not denote channels.
 
+    In that case each file is a scan of its own. `numbering` gives the channel that each number in a suffix stands for.
     `parts` holds each file with the channel name or number in its suffix, and `scan` is their path without that suffix.
     Each result comes with the path from which its name is made later.
     """
