@@ -22,7 +22,8 @@ def validation_patients(patients: set[str], usable: set[str], fraction: float, s
 def reserve_for_test(patients: set[str], usable: set[str], count: int, seed: int) -> set[str]:
     """Choose about `count` of `patients` for the test split, by a seeded hash.
 
-    `usable` are those among them whose cases can be used. Of two or more of these, at least one is chosen, and never all.
+    `usable` are those among them whose cases can be used. Of two or more of these, at least one is chosen,
+    and never all.
     """
     ranked = _ranked(patients, seed)[::-1]
     reserved = set(ranked[:count])
