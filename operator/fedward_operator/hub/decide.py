@@ -81,6 +81,8 @@ def _has_readmitted_site(seen: Observed) -> bool:
     """Return whether a site that this attempt dismissed has joined again. Only a new attempt restarts its trainer."""
     if seen.aggregator is None or seen.progress is None or seen.progress.state in FINAL_STATES:
         return False
+    if seen.progress.attempt != seen.aggregator.attempt:  # the Service still leads to the previous aggregator
+        return False
     created = conditions.read_time(seen.aggregator.created) or seen.now
     return any(seen.members.get(site, 0) >= created.timestamp() for site in seen.dismissed)
 

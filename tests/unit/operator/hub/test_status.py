@@ -220,6 +220,17 @@ def test_a_revoked_site_is_shown_before_and_after_the_aggregator_confirms_it():
     assert site_of(job, "east")[:2] == ("Failed", "SiteRevoked"), "a readmitted site stays out until it has joined"
 
 
+def test_a_readmitted_site_starts_one_attempt_although_the_old_aggregator_still_answers():
+    job = SimulatedJob().started()
+    began, joined = job.now, job.now + timedelta(seconds=60)
+    facts = {**RUNNING, "members": {"east": int(joined.timestamp())}, "progress": progress(east="Failed")}
+
+    job.after(60, **facts | {"aggregator": replace(aggregator(1), created=began.isoformat())})
+    assert job.status["attempt"] == 2
+    job.after(1, **facts | {"aggregator": replace(aggregator(2), created=joined.isoformat()), "pods": []})
+    assert job.status["attempt"] == 2
+
+
 def test_a_job_that_failed_by_revocations_keeps_the_revoked_sites():
     observed = progress(east="Failed", north="Failed", failure=("QuorumLost", "1 of 3 sites are left"))
     ended = {**RUNNING, "aggregator": aggregator(failed=("PodFailurePolicy", "exit code 3")), "progress": observed}
