@@ -18,8 +18,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import patch
 
-from hack.federation.commands import fedward, kubectl_of
-from hack.federation.operators import Federation, end_pod, read_secret, resource, the_pod
+from hack.federation.commands import fedward
+from hack.federation.operators import Federation, end_pod, read_secret, the_pod
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 from hack.link import Link
@@ -29,8 +29,6 @@ from bench import Row
 from bench.federation import MB, start_sites, write_model
 from bench.light_site import LightSite
 from bench.operator import heartbeats, make_federation
-from fedward_cli.cluster.kubectl import apply
-from fedward_cli.cluster.sites import rights
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.processes import Ports
 from fedward_protocol.pki import Identity
@@ -45,7 +43,7 @@ def rows(sites: str = "100", metrics: str = "237") -> Iterator[Row]:
     with tempfile.TemporaryDirectory(prefix="fedward-bench-") as name, Ports() as stack:
         plane = stack.enter_context(simulated_cluster(Path(name) / "plane", "hub"))
         federation = make_federation(plane, plane, Path(name) / "federation")
-        members = _invite(federation, int(sites))
+        members = federation.register(*(f"site-{number:03}" for number in range(int(sites))))
         stack.enter_context(heartbeats(federation, members))
         address = stack.reserve()
         probes = stack.reserve()
@@ -82,13 +80,6 @@ def rows(sites: str = "100", metrics: str = "237") -> Iterator[Row]:
         aggregator = _start_aggregator(folder, address, probes, stack)
         yield Row("series of the aggregator", _series(wait_until("metrics", lambda: _scrape(probes))), "k", 30)
         yield Row("aggregator memory after a restart", anonymous_memory(aggregator.pid) / MB, "MB", 256)
-
-
-def _invite(federation: Federation, count: int) -> list[str]:
-    names = [f"site-{number:03}" for number in range(count)]
-    documents = [each for name in names for each in (resource("FederatedSite", name, None, {}), *rights(name))]
-    apply(kubectl_of(federation.hub), documents)
-    return names
 
 
 def _wait_until_running(federation: Federation) -> None:

@@ -44,15 +44,26 @@ class Listener:
             await self._server.stop(_STOP_S)
 
     async def _follow_trust(self, ended: asyncio.Event) -> None:
+        is_serving = True
         while not ended.is_set():
             before, self._trusted = self._trusted, self._read_trusted()
             if before - self._trusted:
                 _log.info("a certificate authority is no longer trusted, so all connections are closed")
                 await self._server.stop(_STOP_S)
-                self._server = Server(self._service, self._certificates, self._listen, require_client=True)
-                await self._server.start()
+                is_serving = False
+            is_serving = is_serving or await self._serve_again()
             with suppress(TimeoutError):
                 await asyncio.wait_for(ended.wait(), _CHECK_S)
+
+    async def _serve_again(self) -> bool:
+        """Start a new server on the same port, and return whether that port was free."""
+        try:
+            self._server = Server(self._service, self._certificates, self._listen, require_client=True)
+        except RuntimeError as error:
+            _log.warning("no site can connect until %s is free again: %s", self._listen, error)
+            return False
+        await self._server.start()
+        return True
 
     def _read_trusted(self) -> set[bytes]:
         return ca_keys(self._certificates.current().credentials.ca_pem)
