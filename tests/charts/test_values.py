@@ -52,9 +52,7 @@ def test_the_hub_may_have_an_ipv6_address() -> None:
     assert f'"--hub={address}"' in json.dumps(render("site", values={"hub": {"address": address}}))
 
 
-@pytest.mark.parametrize(
-    ("listed", "bound"), [([], {None}), (["*"], {None}), (["liver", "2027"], {"liver", "2027"})], ids=str
-)
+@pytest.mark.parametrize(("listed", "bound"), [([], {None}), (["*"], {None}), (["liver", "2027"], {"liver", "2027"})])
 def test_without_a_cluster_the_operator_is_limited_only_by_the_values(listed: list[str], bound: set[str]) -> None:
     manifests = render("hub", values={"researchNamespaces": listed})
     bindings = [each for each in manifests if each.get("roleRef", {}).get("name") == "fedward-hub-jobs"]
