@@ -143,12 +143,12 @@ class Model(Frozen):
     @property
     def built_in_task(self) -> BuiltInTask | None:
         """The task that trains the model, or None for a bundle or a script."""
-        return built_in_task(self.task, has_own_code=bool(self.bundle or self.script))
+        return built_in_task(self.task, has_own_code=not self.is_built_in)
 
     @property
     def is_built_in(self) -> bool:
         """Whether a built-in task trains the model."""
-        return self.built_in_task is not None
+        return not (self.bundle or self.script)
 
     @property
     def is_probe(self) -> bool:
