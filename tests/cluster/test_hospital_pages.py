@@ -133,10 +133,10 @@ def test_the_hospital_sees_the_statistics_that_the_hub_receives(north):
 
     def received():
         annotations = north.federation.hub.request("GET", lease)["metadata"]["annotations"]
-        return json.loads(annotations["fedward.io/statistics"]).get("liver-ct")
+        return json.loads(annotations.get("fedward.io/statistics", "{}")).get("liver-ct", {}).get("statistics")
 
     shown = Statistics.model_validate(json.loads(north.run(shared))["statistics"])
-    assert shown == unpack_statistics(wait_until("the hub has them", received)["statistics"])
+    assert shown == unpack_statistics(wait_until("the hub has them", received))
     assert re.search(r"Type: +DatasetsValid", north.run(describe))
 
 
