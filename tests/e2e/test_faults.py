@@ -113,7 +113,7 @@ def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(fede
     federation.wait_for_round("masked", 2)
     # Another site's update shows that the masks are agreed.
     releases = volume(hub, "west", "fedward-gateway-state") / "releases"
-    wait_until("a masked update has arrived", lambda: list(releases.glob("*/1-2-masked.receipt")))
+    wait_until("an update is masked", lambda: list(releases.glob("*/1-2-masked.json")))
     for component in ("gateway", "trainer"):
         kill(federation.hospital, "north", component)
     pause.unlink()
