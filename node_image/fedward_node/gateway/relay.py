@@ -34,7 +34,7 @@ from fedward_protocol import job_token, rpc
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.pki import Certificate, Identity
+from fedward_protocol.pki import Certificate, Identity, ca_keys
 from fedward_protocol.plan import JobIdentity, Plan, explain_unreadable
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
@@ -47,6 +47,7 @@ KEPT_AFTER_EXPIRY = timedelta(hours=1)
 """How long a plan outlives its token: the token may be renewed, and an update may be on its way."""
 CONNECT_S = 5.0
 """The timeout for connecting to an aggregator; shorter than the silence after which a trainer closes its stream."""
+_CHECK_TRUST_S = 2.0
 
 AttendContext = grpc.aio.ServicerContext[pb.SiteMessage, pb.HubMessage]
 AttendCall = grpc.aio.StreamStreamCall[pb.SiteMessage, pb.HubMessage]
@@ -190,7 +191,9 @@ class Aggregators:
     Sessions and transfers have a TCP connection each, so that heartbeats never queue behind a model. A session keeps
     both open: on a long link a new one costs several round trips.
 
-    gRPC keeps the certificate that a channel was opened with. After a renewal new calls get a new channel.
+    gRPC keeps the certificate that a channel was opened with. After a renewal new calls get a new channel. Open calls
+    go on, unless their channel trusts a certificate authority (CA) that the site has dropped: whoever has a leaked CA's
+    key can pose as the hub.
 
     Args:
         certificate: returns the site's current certificate.
@@ -206,7 +209,7 @@ class Aggregators:
         """Return a channel to the token's aggregator, through the HTTP proxy in `https_proxy`, if any.
 
         Raises:
-            RefusedError: HUB_UNREACHABLE.
+            RefusedError: HUB_UNREACHABLE, also if the `with` block is interrupted because a CA was dropped.
         """
         key = (token.aggregator, token.aggregator_name, window_options(token))
         certificate = self._certificate()
@@ -216,8 +219,9 @@ class Aggregators:
         connection.calls += 1
         try:
             channel = connection.sessions if for_session else connection.transfers
-            await _check(channel, certificate)
-            yield channel
+            async with self._while_trusted(ca_keys(certificate.credentials.ca_pem)):
+                await _check(channel, certificate)
+                yield channel
         finally:
             connection.calls -= 1
             if connection.calls == 0:
@@ -225,6 +229,29 @@ class Aggregators:
                     del self._connections[key]
                 await connection.sessions.close()
                 await connection.transfers.close()
+
+    @asynccontextmanager
+    async def _while_trusted(self, authorities: set[bytes]) -> AsyncIterator[None]:
+        """Interrupt the `with` block with HUB_UNREACHABLE once the site no longer trusts one of these CA keys."""
+        interruption = asyncio.timeout(None)
+
+        async def watch() -> None:
+            while authorities <= ca_keys(self._certificate().credentials.ca_pem):  # noqa: ASYNC110 - files change
+                await asyncio.sleep(_CHECK_TRUST_S)
+            interruption.reschedule(0)
+
+        try:
+            async with interruption:
+                watching = asyncio.create_task(watch())
+                try:
+                    yield
+                finally:
+                    watching.cancel()
+        except TimeoutError as error:
+            if not interruption.expired():
+                raise
+            detail = "the connection was closed, because a certificate authority is no longer trusted"
+            raise RefusedError(Reason.HUB_UNREACHABLE, detail) from error
 
 
 def _open(address: str, name: str, window: rpc.Options, certificate: Certificate) -> _Connection:

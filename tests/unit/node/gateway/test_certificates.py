@@ -8,7 +8,7 @@ import grpc
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from tests.unit.node.factories import DAY, FEDERATION
+from tests.unit.node.factories import DAY, FEDERATION, refusal_of
 
 from fedward_node.gateway.main import find_problem
 from fedward_protocol import rpc
@@ -52,6 +52,22 @@ async def test_new_connections_use_the_renewed_certificate_and_open_ones_continu
     assert hub.certificates[0] != renewed.cert_pem
     hub.send(pb.HubMessage(wait=pb.Wait(why="for both")))
     assert (await receive(old, "wait")).why == (await receive(new, "wait")).why == "for both"
+
+
+async def test_a_session_outlasts_a_further_authority_and_ends_when_its_own_is_dropped(site, hub, tmp_path):
+    session = await site.connect()
+    other = Authority.create(FEDERATION, datetime.now(UTC))
+    (tmp_path / "tls/ca.crt").write_bytes(site.authority.ca_pem + other.ca_pem)
+    later = await site.connect()
+    (tmp_path / "tls/ca.crt").write_bytes(site.authority.ca_pem)
+    assert await refusal_of(receive(later, "wait")) is Reason.HUB_UNREACHABLE
+    hub.send(pb.HubMessage(wait=pb.Wait(why="still trusted")))
+    assert (await receive(session, "wait")).why == "still trusted"
+
+    issue(other).write(tmp_path / "tls")
+
+    with pytest.raises(grpc.aio.AioRpcError, match="a certificate authority is no longer trusted"):
+        await receive(session, "wait")
 
 
 async def test_an_expired_certificate_is_reported_until_it_is_renewed(site):
