@@ -6,7 +6,7 @@ import fcntl
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
@@ -20,11 +20,14 @@ from fedward_node.gateway.continuity import (
     ARCHIVE,
     VERSION,
     Installation,
+    count_rounds,
     count_uncharged,
     find_obstacles,
+    find_uncharged,
     is_of_earlier_release,
     note_origin,
 )
+from fedward_node.gateway.erasure import PendingRecords
 from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.policies import charge_missing
 from fedward_protocol.pki import CertificateFolder
@@ -158,8 +161,8 @@ class GuardedLog:
         self._close(self.obstacle or "the audit log is being verified")
         ledger, folder = self._paths.ledger(), self._paths.audit
         uncharged = count_uncharged(ledger, sealed_records(folder))
-        charged = self._catch_up(ledger, installation) if uncharged and not self._is_local else None
-        uncharged = 0 if charged else uncharged
+        if uncharged and not self._is_local and self._catch_up(ledger, installation):
+            uncharged = 0
         self._show_uncharged(uncharged)
         if not self._is_local and (obstacles := list(find_obstacles(ledger, folder, installation, uncharged))):
             self._close(". Also, ".join(obstacles))
@@ -169,25 +172,29 @@ class GuardedLog:
         except RefusedError as refused:
             self._close(refused.detail if self._is_local else explain_damage(refused.detail))
             return
-        if charged:
-            self._log.append("settled", {**_SETTLED_BY_UPGRADE, "charged": charged})
+        with suppress(ValueError):  # a damaged file, which the gateway reports at its next try
+            PendingRecords(self._paths.state).flush(self._log.append)
         if not self._is_local:
             note_origin(ledger, folder, installation)
         self.obstacle, self._retry_at = None, math.inf
 
-    def _catch_up(self, ledger: Ledger, installation: Installation) -> dict[str, JsonValue] | None:
+    def _catch_up(self, ledger: Ledger, installation: Installation) -> bool:
         """Add to the privacy ledger the ε of rounds that the audit log shows, but that an earlier release lost from it.
 
-        Return a description of what was added. Return None and add nothing if the loss did not happen under an earlier
-        release, or if the log or the ledger has another fault; an administrator must then repair it.
+        Return whether that was done. It is not if the loss did not happen under an earlier release, or if the log or
+        the ledger has another fault; an administrator must then repair it.
 
         The earlier release went on sending updates after such a loss, so an upgrade must not stop the site.
         """
         folder = self._paths.audit
         has_other_obstacle = any(find_obstacles(ledger, folder, installation, 0))
         if has_other_obstacle or not is_of_earlier_release(ledger, folder) or find_damage(folder):
-            return None
-        return charge_missing(self._paths.state, [folder])
+            return False
+        # The record is queued first, because nothing shows afterwards what the ledger has lacked.
+        charged: dict[str, JsonValue] = dict(count_rounds(find_uncharged(ledger, sealed_records(folder))))
+        PendingRecords(self._paths.state).append("settled", {**_SETTLED_BY_UPGRADE, "charged": charged})
+        charge_missing(self._paths.state, [folder])
+        return True
 
     def _close(self, obstacle: str) -> None:
         self.obstacle, self._retry_at = obstacle, time.monotonic() + _RETRY_S

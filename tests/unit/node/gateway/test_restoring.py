@@ -179,6 +179,20 @@ def test_an_upgrade_charges_what_the_ledger_lost_under_an_earlier_release_and_go
     assert "lacks 2 rounds" in pod.restart(), "a later loss waits for a person"
 
 
+def test_what_an_upgrade_has_charged_is_recorded_although_the_log_could_not_be_written_at_first(pod):
+    pod.put_back("audit")
+    pod.log = AuditLog(pod.paths.audit, {"site": SITE})
+    pod.spend("first", 7)
+    pod.put_back("state")
+    with AuditLog(pod.paths.audit, is_start=False):
+        assert "another process writes" in pod.restart()
+
+    assert (pod.restart(), pod.spent()) == (None, 7)
+
+    records = read_records(pod.paths.audit)
+    assert [each["facts"]["charged"] for each in records if each["event"] == "settled"] == [{"liver": 1}]
+
+
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_a_site_in_a_new_cluster_waits_for_its_export_and_continues_it(pod, is_lost):
     backups = {volume: pod.copy(volume, f"old {volume}") for volume in ("state", "audit")}
