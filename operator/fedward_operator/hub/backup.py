@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Mapping
+from datetime import datetime, timedelta
 from typing import Any
 
 from pydantic import ConfigDict, Field, ValidationError
@@ -25,6 +26,8 @@ _ALWAYS = ("planDigest", "attempt", "startTime", "rounds")
 _AT_THE_END = ("completionTime", "round", "model")
 _LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked")
 """The types of conditions that the backup annotation stores, if their status is True."""
+_RESTORING = timedelta(hours=1)
+"""How long after a job the other objects of a backup may be restored."""
 
 
 class Record(Resource):
@@ -53,6 +56,17 @@ def job_uid(job: Object) -> str:
         return str(known)
     record = read_record(job)
     return record.uid if record else str(job["metadata"]["uid"])
+
+
+def restoring_s(job: Object, now: datetime) -> float | None:
+    """Return for how many more seconds a restored job waits for its FederatedSites to be restored too.
+
+    Return None once that time is over, and for a job that was not restored.
+    """
+    created = conditions.read_time(job["metadata"].get("creationTimestamp"))
+    if created is None or job_uid(job) == job["metadata"]["uid"] or now >= created + _RESTORING:
+        return None
+    return (created + _RESTORING - now).total_seconds()
 
 
 def record_of(job: Object, uid: str) -> str | None:

@@ -29,13 +29,14 @@ def members_of(caches: HubCaches, sites: Iterable[str]) -> dict[str, int]:
     return since
 
 
-def revoked_of(caches: HubCaches, sites: Iterable[str], *, is_restored: bool) -> frozenset[str]:
+def revoked_of(caches: HubCaches, sites: Iterable[str], *, is_being_restored: bool) -> frozenset[str]:
     """Return those of a job's sites that were revoked or deleted."""
 
     def is_revoked(name: str) -> bool:
         if (site := caches.sites.get(("", name))) is not None:
             return site.revoked
         # A job may be restored before its sites. A heartbeat shows that the site has been in this cluster.
-        return not is_restored or caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT)) is not None
+        heartbeat = caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT))
+        return not is_being_restored or heartbeat is not None
 
     return frozenset(filter(is_revoked, sites))

@@ -126,7 +126,7 @@ class HubReconciler:
         delayed_s = await self._writer.update(owner.metadata, status, after)
         await self._connect(owner, seen, decision)
         retry_s = _RETRY_REFUSED_S if refused or not_tracked else None
-        timers_s = (delayed_s, decision.again_s, standing.again_s, retry_s, record_s)
+        timers_s = (delayed_s, decision.again_s, standing.again_s, retry_s, record_s, backup.restoring_s(job, seen.now))
         return min((each for each in timers_s if each is not None), default=None)
 
     async def _plan(self, owner: Owner, spec: FederatedJobSpec, status: Manifest) -> PlanReference | Problem:
@@ -195,7 +195,7 @@ class HubReconciler:
             sites=planned,
             unplanned=plan if isinstance(plan, Problem) else None,
             connected={name: site.is_connected(heartbeats[name], now) for name, site in sites.items()},
-            revoked=revoked_of(caches, planned or (), is_restored=owner.restored_uid is not None),
+            revoked=revoked_of(caches, planned or (), is_being_restored=backup.restoring_s(job, now) is not None),
             members=members_of(caches, planned or ()),
             site_jobs={each.site: each for each in caches.site_jobs.of(owner.key) if each.owner == owner.uid},
             aggregator=aggregator,

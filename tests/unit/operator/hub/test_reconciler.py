@@ -2,7 +2,7 @@
 
 import itertools
 import json
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pytest
 from tests.unit.operator.hub.factories import KEY, NOON, SITES, UID, SimulatedJob, aggregator, progress, site_jobs, spec
@@ -221,6 +221,28 @@ async def test_a_deleted_plan_is_never_replaced_by_another(hub):
             join(hub, site, sharing(statistics(extent=extent)))
         assert await settle(hub, spec(**AUTOMATIC)) == expected
         assert (find(hub.api.status["conditions"], "Degraded")["reason"] == "PlanLost") == (not expected)
+
+
+async def test_a_restored_job_waits_an_hour_for_a_missing_site_and_then_treats_it_as_revoked(hub):
+    for site in SITES:
+        join(hub, site)
+    await settle(hub, spec())
+    document = spec().model_dump(mode="json", by_alias=True, exclude_unset=True)
+    metadata = {"namespace": KEY[0], "name": KEY[1], "uid": "restored", "creationTimestamp": hub.now.isoformat()}
+    hub = Hub(hub.api)
+    for site in SITES[1:]:
+        join(hub, site)
+
+    for minutes, is_revoked in ((59, False), (61, True)):
+        hub.now = datetime.fromisoformat(metadata["creationTimestamp"]) + timedelta(minutes=minutes)
+        for _ in range(2):  # a change of the status is written with a delay
+            status = hub.api.status | {"jobUid": UID}
+            hub.caches.jobs.put(stored({"metadata": metadata, "spec": document, "status": status}))
+            hub.now += timedelta(seconds=20)
+            again_s = await hub.reconciler.reconcile(KEY)
+        revoked = [site["name"] for site in hub.api.status["sites"] if site.get("reason") == "SiteRevoked"]
+        assert revoked == ([SITES[0]] if is_revoked else [])
+        assert is_revoked or again_s <= 20
 
 
 async def test_the_plan_names_a_metric_as_trainers_send_it(hub):
