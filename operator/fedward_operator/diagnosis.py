@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
@@ -180,16 +180,15 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
 
 
-def outdated_rights(sites: Sequence[Object], standby_accounts: Sequence[Object]) -> Iterator[ObjectProblem]:
-    """Yield a warning for each FederatedSite that is not revoked and has no standby ServiceAccount at the hub.
+def outdated_rights(sites: Sequence[Object], with_standby: Collection[str]) -> Iterator[ObjectProblem]:
+    """Yield a warning for each FederatedSite that is not revoked and has no standby token at the hub.
 
-    With that account, a site can renew its expired token after a long outage of the hub. Sites that were invited by
-    release 0.5 or earlier lack it.
+    With that token, a site can renew its expired one after a long outage of the hub. Sites that were invited by release
+    0.5 or earlier lack it. `with_standby` are the namespaces that have one.
     """
-    current = {each["metadata"]["namespace"] for each in standby_accounts}
     for site in sites:
         name = site["metadata"]["name"]
-        if not site.get("spec", {}).get("revoked") and site_namespace(name) not in current:
+        if not site.get("spec", {}).get("revoked") and site_namespace(name) not in with_standby:
             text = "the site has no standby token, so it may need a new invitation after a long outage of the hub"
             command = f"fedward invite {name} --rights-only"
             yield ObjectProblem(Level.WARNING, f"federatedsite {name}", reasons.RIGHTS_OUTDATED, text, command)

@@ -162,6 +162,9 @@ def test_a_site_of_an_earlier_release_returns_after_its_short_token_has_expired(
     assert outdated() == [f"fedward invite {north} --rights-only"]
     type_commands(federation, ADMIN, "After an outage", names={"north": north})
     assert outdated() == []
+    kubectl_of(federation.hub)(["delete", "secret", "fedward-standby", "-n", f"fedward-site-{north}"])
+    assert outdated() == [f"fedward invite {north} --rights-only"]
+    type_commands(federation, ADMIN, "After an outage", names={"north": north})
     wait_until("a standby token", lambda: read_secret(federation.hub, f"fedward-site-{north}", "fedward-standby"))
     operator = federation.start_site(north, token_days=1)
     wait_until("the site has it", lambda: "standby" in access())

@@ -91,19 +91,26 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
 
 
 def _examine_rights(objects: list[Object], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
-    """Return warnings about sites that lack the standby ServiceAccount, and a list of the checks that were skipped.
+    """Return warnings about sites that lack a standby token, and a list of the checks that were skipped.
 
-    With that account, a site renews its token after a long outage. The check is skipped if the user may not list
-    ServiceAccounts.
+    With that token, a site renews its ordinary one after a long outage. The token takes a ServiceAccount and a Secret,
+    and each is checked if the user may list its kind.
     """
     sites = [each for each in objects if each["kind"] == "FederatedSite"]
     if not sites:
         return [], []
-    try:
-        accounts = listed(run, "serviceaccounts", "--all-namespaces", f"--field-selector=metadata.name={STANDBY}")
-    except ForbiddenError as error:
-        return [], [f"whether the sites' rights are up to date; that takes the right to {error.right}"]
-    return list(outdated_rights(sites, accounts)), []
+    problems: list[ObjectProblem] = []
+    skipped = []
+    for kind in ("serviceaccounts", "secrets"):
+        try:
+            # For a table, the API server sends no tokens. Each line begins with the namespace.
+            table = run(["get", kind, "--all-namespaces", f"--field-selector=metadata.name={STANDBY}", "--no-headers"])
+        except ForbiddenError as error:
+            skipped = [f"whether the sites' rights are up to date; that takes the right to {error.right}"]
+            continue
+        namespaces = {line.partition(" ")[0] for line in table.splitlines()}
+        problems += [each for each in outdated_rights(sites, namespaces) if each not in problems]
+    return problems, skipped
 
 
 def _examine_proxies(objects: list[Object], run: Kubectl) -> Iterator[ObjectProblem]:
