@@ -24,6 +24,7 @@ import yaml
 from fedward_cli.cluster.kubectl import ClusterError, KindUnknownError, Object, connected, find, kubectl, listed, use
 from fedward_cli.cluster.sites import rights
 from fedward_operator import naming
+from fedward_operator.pods import isolation_check
 from fedward_protocol.reasons import Reason
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -279,14 +280,14 @@ def _scan_loader(pod_template: Object) -> list[Object]:
     labels = {"app.kubernetes.io/name": _SCANS}
     resources = {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}}
     container = pod_template["spec"]["containers"][0] | {"resources": resources}
-    addresses = {"name": "FEDWARD_POD_IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}
+    check = isolation_check(container["image"])
     mount = {"name": _SCANS, "mountPath": "/data"}
     pod = pod_template["spec"] | {
         "restartPolicy": "Never",
         "serviceAccountName": _SCANS,  # a new namespace may not have its default account yet
         "automountServiceAccountToken": False,
         "terminationGracePeriodSeconds": 1,
-        "initContainers": [container | {"name": "isolate", "args": ["isolate"], "env": [addresses]}],
+        "initContainers": [container | {field: check[field] for field in ("name", "args", "env")}],
         "containers": [container | {"name": _SCANS, "command": ["sleep", "infinity"], "volumeMounts": [mount]}],
         "volumes": [{"name": _SCANS, "persistentVolumeClaim": {"claimName": _SCANS}}],
     }
