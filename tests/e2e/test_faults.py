@@ -99,7 +99,7 @@ def test_a_job_completes_after_losing_a_component(running, part, how):
     completes(federation, name)
 
 
-def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(federation, pausing, tmp_path):
+def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(federation, pausing, tmp_path, request):
     hub, pause = federation.hub, federation.folder / "data/north/pause-2"
 
     def model_of(name):
@@ -108,15 +108,19 @@ def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(fede
         hub.kubectl("delete", "fjob", name, "-n", RESEARCH)
         return read_tensors(tmp_path / name / "model.safetensors")
 
+    request.addfinalizer(lambda: hub.kubectl("delete", "fjob", "masked", "plain", "-n", RESEARCH, "--ignore-not-found"))
     pause.touch()
-    federation.apply("masked", model=pausing, **SECURE)
-    federation.wait_for_round("masked", 2)
-    # Another site's update shows that the masks are agreed.
-    releases = volume(hub, "west", "fedward-gateway-state") / "releases"
-    wait_until("an update is masked", lambda: list(releases.glob("*/1-2-masked.json")))
-    for component in ("gateway", "trainer"):
-        kill(federation.hospital, "north", component)
-    pause.unlink()
+    try:
+        federation.apply("masked", model=pausing, **SECURE)
+        federation.wait_for_round("masked", 2)
+        # Another site's update shows that the masks are agreed. Its receipt may never be stored: the hub's instruction
+        # to wait can overtake it, and the trainer then ends its call.
+        releases = volume(hub, "west", "fedward-gateway-state") / "releases"
+        wait_until("an update is masked", lambda: list(releases.glob("*/1-2-masked.json")))
+        for component in ("gateway", "trainer"):
+            kill(federation.hospital, "north", component)
+    finally:
+        pause.unlink()
     masked = model_of("masked")
 
     federation.apply("plain", model=pausing, rounds=SECURE["rounds"], aggregation={"algorithm": "FedAvg"})
