@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import uuid
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
@@ -121,7 +122,7 @@ class Retention:
 
 
 class PendingRecords:
-    """A queue on disk for audit records that another process in the gateway's pod wants to have written.
+    """A queue on disk for audit records that cannot be written at once, such as those of another process.
 
     The gateway moves them into the audit log, and so remains the log's only writer.
     """
@@ -132,6 +133,20 @@ class PendingRecords:
     def append(self, event: str, facts: Mapping[str, JsonValue]) -> None:
         """Store a record until the gateway has written it."""
         write_file(self._folder / f"{uuid.uuid4()}.json", json.dumps([event, facts]))
+
+    @contextmanager
+    def announcing(self, event: str, facts: Mapping[str, JsonValue]) -> Iterator[None]:
+        """Store the record of what the `with` block does before it runs, and take the record back if the block fails.
+
+        A later try replaces the record of one that was killed. Nothing may flush the queue while the block runs.
+        """
+        path = self._folder / f"{event}.json"
+        write_file(path, json.dumps([event, facts]))
+        try:
+            yield
+        except Exception:
+            path.unlink()
+            raise
 
     def flush(self, append: Append) -> None:
         """Move the records to the log. A crash may record one twice, but loses none."""

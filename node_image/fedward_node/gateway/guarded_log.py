@@ -6,7 +6,7 @@ import fcntl
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib.metadata import version
 from pathlib import Path
@@ -172,8 +172,6 @@ class GuardedLog:
         except RefusedError as refused:
             self._close(refused.detail if self._is_local else explain_damage(refused.detail))
             return
-        with suppress(ValueError):  # a damaged file, which the gateway reports at its next try
-            PendingRecords(self._paths.state).flush(self._log.append)
         if not self._is_local:
             note_origin(ledger, folder, installation)
         self.obstacle, self._retry_at = None, math.inf
@@ -192,8 +190,8 @@ class GuardedLog:
             return False
         # The record is queued first, because nothing shows afterwards what the ledger has lacked.
         charged: dict[str, JsonValue] = dict(count_rounds(find_uncharged(ledger, sealed_records(folder))))
-        PendingRecords(self._paths.state).append("settled", {**_SETTLED_BY_UPGRADE, "charged": charged})
-        charge_missing(self._paths.state, [folder])
+        with PendingRecords(self._paths.state).announcing("settled", {**_SETTLED_BY_UPGRADE, "charged": charged}):
+            charge_missing(self._paths.state, [folder])
         return True
 
     def _close(self, obstacle: str) -> None:

@@ -123,7 +123,7 @@ async def _sweep(gateway: Gateway) -> None:
 
 
 async def _record(pending: PendingRecords, audit: GuardedLog) -> None:
-    """Periodically check whether the audit log is usable, and append the records that other processes have queued."""
+    """Periodically check whether the audit log is usable, and append the records that wait in the queue."""
     throttle, closures = LogThrottle(), LogThrottle()
     while True:
         await asyncio.to_thread(audit.refresh)
@@ -135,7 +135,7 @@ async def _record(pending: PendingRecords, audit: GuardedLog) -> None:
             pending.flush(audit.append)
         except (OSError, ValueError, RefusedError) as error:
             if throttle.should_log(str(error)):
-                _log.error("an erasure is not in the audit log yet: %s", error)
+                _log.error("a queued record, such as that of an erasure, is not in the audit log yet: %s", error)
         await asyncio.sleep(_RECORD_EVERY_S)
 
 

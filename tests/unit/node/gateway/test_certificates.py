@@ -56,10 +56,10 @@ async def test_new_connections_use_the_renewed_certificate_and_open_ones_continu
 
 async def test_a_session_outlasts_a_further_authority_and_ends_when_its_own_is_dropped(site, hub, tmp_path):
     session = await site.connect()
-    other = Authority.create(FEDERATION, datetime.now(UTC))
-    (tmp_path / "tls/ca.crt").write_bytes(site.authority.ca_pem + other.ca_pem)
+    dropped, other = (Authority.create(FEDERATION, datetime.now(UTC)) for _ in range(2))
+    (tmp_path / "tls/ca.crt").write_bytes(site.authority.ca_pem + dropped.ca_pem)
     later = await site.connect()
-    (tmp_path / "tls/ca.crt").write_bytes(site.authority.ca_pem)
+    (tmp_path / "tls/ca.crt").write_bytes(site.authority.ca_pem + other.ca_pem)
     assert await refusal_of(receive(later, "wait")) is Reason.HUB_UNREACHABLE
     hub.send(pb.HubMessage(wait=pb.Wait(why="still trusted")))
     assert (await receive(session, "wait")).why == "still trusted"

@@ -3,6 +3,8 @@
 import hashlib
 import json
 import shutil
+import sqlite3
+from contextlib import closing
 from datetime import UTC, datetime
 
 import pytest
@@ -11,6 +13,7 @@ from tests.unit.node.factories import DAY, FEDERATION, SITE, refusal_of
 from fedward_cli.study.audit_summary import Summary
 from fedward_node.gateway import maintenance
 from fedward_node.gateway.audit import AuditLog, read_records, verify
+from fedward_node.gateway.erasure import PendingRecords
 from fedward_node.gateway.guarded_log import GuardedLog, Paths, paused_gateway
 from fedward_node.gateway.log_copies import digest_log
 from fedward_node.gateway.policies import Policies
@@ -40,6 +43,8 @@ class Pod:
             self.log.close()
         self.log = GuardedLog(self.paths, lambda _: None)
         self.log.refresh()
+        if self.log.obstacle is None:
+            PendingRecords(self.paths.state).flush(self.log.append)
         return self.log.obstacle
 
     def spend(self, job, epsilon, dataset="liver"):
@@ -191,6 +196,22 @@ def test_what_an_upgrade_has_charged_is_recorded_although_the_log_could_not_be_w
 
     records = read_records(pod.paths.audit)
     assert [each["facts"]["charged"] for each in records if each["event"] == "settled"] == [{"liver": 1}]
+
+
+def test_a_charge_that_has_failed_is_not_recorded(pod):
+    pod.put_back("audit")
+    pod.log = AuditLog(pod.paths.audit, {"site": SITE})
+    pod.spend("first", 7)
+    pod.put_back("state")
+    pod.paths.ledger().datasets()
+    with closing(sqlite3.connect(pod.paths.state / "ledger.db", isolation_level=None)) as ledger:
+        ledger.execute("CREATE TRIGGER fault BEFORE INSERT ON release BEGIN SELECT RAISE(FAIL, 'disk fault'); END")
+        assert ["disk fault" in pod.restart() for _ in range(2)] == [True, True]
+        ledger.execute("DROP TRIGGER fault")
+
+    pod.settle()
+
+    assert [each["facts"]["by"] for each in read_records(pod.paths.audit) if each["event"] == "settled"] == ["ann"]
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
