@@ -100,17 +100,18 @@ def _examine_rights(objects: list[Object], run: Kubectl) -> tuple[list[ObjectPro
     if not sites:
         return [], []
     problems: list[ObjectProblem] = []
-    skipped = []
+    lacking = []
     for kind in ("serviceaccounts", "secrets"):
         try:
             # For a table, the API server sends no tokens. Each line begins with the namespace.
             table = run(["get", kind, "--all-namespaces", f"--field-selector=metadata.name={STANDBY}", "--no-headers"])
         except ForbiddenError as error:
-            skipped = [f"whether the sites' rights are up to date; that takes the right to {error.right}"]
+            lacking.append(error.right)
             continue
         namespaces = {line.partition(" ")[0] for line in table.splitlines()}
         problems += [each for each in outdated_rights(sites, namespaces) if each not in problems]
-    return problems, skipped
+    skipped = f"whether the sites' rights are up to date; that takes the right to {' and to '.join(lacking)}"
+    return problems, [skipped] if lacking else []
 
 
 def _examine_proxies(objects: list[Object], run: Kubectl) -> Iterator[ObjectProblem]:
