@@ -8,11 +8,12 @@ import re
 import pytest
 import yaml
 from hack.federation.commands import kubectl_of
-from hack.federation.operators import FEDERATION, GROUP, POLICY, end_pod, jobs, names, the_pod
+from hack.federation.operators import FEDERATION, GROUP, POLICY, end_pod, jobs, make_volume, names, the_pod
 from hack.kube.api import Api
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 from hack.link import Link
+from tests import tutorials
 from tests.cluster.hub_pages import BACKUP, type_commands
 from tests.cluster.invitations import Invitation
 
@@ -21,6 +22,7 @@ from fedward_operator import naming
 pytestmark = pytest.mark.cluster
 
 NOWHERE = "127.0.0.1:0"
+SNAPSHOTS = "Restore from snapshots"
 
 
 @pytest.fixture(params=["the same cluster", "an empty cluster"])
@@ -130,3 +132,34 @@ def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_fin
     target.request("DELETE", f"{GROUP}/namespaces/{namespace}/federatedjobs/done")
     wait_until("its volume goes with it", lambda: names(target, claims) == ["brain-aggregator"])
     wait_until("and its SiteJob", lambda: len(names(hospital, f"{GROUP}/namespaces/{north}/sitejobs")) == 2)
+
+
+@pytest.mark.thorough
+def test_a_restored_job_continues_on_a_claim_from_a_snapshot(running):
+    federation, _, operator, _ = running
+    namespace = federation.namespace
+    kubectl, own = kubectl_of(federation.hub), {"liver": "brain", "research": namespace}
+    wait_until("a record", lambda: "startTime" in str(federation.get("brain")["metadata"].get("annotations")))
+    type_commands(federation, BACKUP, SNAPSHOTS, slice(0, 2))
+    file = federation.folder / "hub.json"
+    items = json.loads(file.read_text())["items"]
+    assert not any(each["kind"].startswith("PersistentVolume") for each in items)
+    of_the_job = [each for each in items if each["metadata"].get("namespace") == namespace]
+    file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": of_the_job}))
+    (claim,) = tutorials.yaml_blocks(BACKUP, SNAPSHOTS)
+    (federation.folder / "claim.yaml").write_text(claim.replace("liver", "brain").replace("research", namespace))
+    operator.kill()
+    kubectl(["delete", "fjob,job,pod,pvc,cm,svc,secret,networkpolicy", "--all", "-n", namespace])
+    kubectl(["delete", "--ignore-not-found", "pv", f"{namespace}-brain-aggregator"])
+    make_volume(federation.hub, namespace, "brain-aggregator")  # as a storage driver does from the snapshot
+
+    type_commands(federation, BACKUP, "Restore", slice(3, 4))
+    type_commands(federation, BACKUP, SNAPSHOTS, slice(2, 4), own)
+    federation.restart(operator)
+
+    pod = the_pod(federation.hub, namespace, "aggregator")
+    assert pod["metadata"]["name"].startswith("brain-aggregator-2")
+    assert {"claimName": "brain-aggregator"} in [each.get("persistentVolumeClaim") for each in pod["spec"]["volumes"]]
+    used = federation.hub.request("GET", f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/brain-aggregator")
+    assert used["spec"]["dataSource"]["name"] == "brain-snapshot"
+    assert [each["uid"] for each in used["metadata"]["ownerReferences"]] == [federation.get("brain")["metadata"]["uid"]]
