@@ -111,8 +111,7 @@ def test_the_authority_is_rotated_without_a_gap_and_a_leaked_one_is_replaced_at_
         files = read_secret(federation.hospital, north, "fedward-gateway-tls")
         return Credentials(files["tls.crt"], files["tls.key"], files["ca.crt"])
 
-    def take_step(heading, number):
-        type_commands(federation, ADMIN, heading, slice(number, number + 1))
+    def wait_for_both_ends():
         trusted = authority_of(federation)["ca.crt"]
         wait_until("both ends have it", lambda: gateway().ca_pem == aggregator.secret()["ca.crt"] == trusted)
 
@@ -130,7 +129,8 @@ def test_the_authority_is_rotated_without_a_gap_and_a_leaked_one_is_replaced_at_
         three_minutes_later = {"metadata": {"annotations": {"fedward.io/rotated": None}}}
         federation.hub.patch(f"/api/v1/namespaces/{federation.system}/secrets/fedward-authority", three_minutes_later)
         before = gateway()
-        take_step("Rotate the CA", step)
+        type_commands(federation, ADMIN, "Rotate the CA", slice(step, step + 1))
+        wait_for_both_ends()
         assert connects(aggregator, gateway()), "the gateway has its files first"
         assert stream.is_active()
         aggregator.mount()
@@ -145,7 +145,8 @@ def test_the_authority_is_rotated_without_a_gap_and_a_leaked_one_is_replaced_at_
     assert ("behind: []" in shown, "jobsBehind: []" in shown, shown.count("fingerprint")) == (True, True, 1)
 
     leaked = gateway()
-    take_step("Replace a leaked CA", 0)
+    type_commands(federation, ADMIN, "Replace a leaked CA", slice(0, 1))
+    wait_for_both_ends()
     assert type_commands(federation, ADMIN, "Replace a leaked CA", slice(1, None)).count("fingerprint") == 1
     aggregator.mount()
     wait_until_closed(stream)

@@ -1,10 +1,12 @@
 """A test executes every command of the administrators' pages."""
 
 import ast
+import contextlib
 import functools
 import importlib
 import re
 import textwrap
+from collections import defaultdict
 
 import pytest
 import yaml
@@ -36,9 +38,15 @@ def pages():
 
 
 def sections_taken_in(source):
-    """Yield the page and the heading, if any, that a call names one after the other, unless it only reads them."""
+    """Yield each page and heading, if any, that a call names one after the other, unless it only reads them.
+
+    With them comes the slice of their commands that follows as an argument; all of them if it is not a constant.
+    """
     tree = ast.parse(source)
     constants = {ast.unparse(each.targets[0]): each.value for each in tree.body if isinstance(each, ast.Assign)}
+    for each in tree.body:
+        if isinstance(each, ast.Assign) and all(isinstance(side, ast.Tuple) for side in (each.targets[0], each.value)):
+            constants |= dict(zip(map(ast.unparse, each.targets[0].elts), each.value.elts, strict=True))
     imports = [each for each in tree.body if isinstance(each, ast.ImportFrom) and each.module.startswith("tests.")]
     modules = {name.name: each.module for each in imports for name in each.names if name.name.isupper()}
 
@@ -55,20 +63,34 @@ def sections_taken_in(source):
             for number, each in enumerate(arguments):
                 named = tuple(arguments[number : number + 2])
                 if all(isinstance(part, str) for part in named) and re.fullmatch(r"how-to/.+\.md", each):
-                    yield named
+                    for part in slices_of(next(iter(arguments[number + 2 :]), None)):
+                        yield named, part
+
+
+def slices_of(node):
+    if isinstance(node, ast.IfExp):
+        return slices_of(node.body) + slices_of(node.orelse)
+    if isinstance(node, ast.Call) and ast.unparse(node.func) == "slice":
+        with contextlib.suppress(ValueError):
+            return [slice(*map(ast.literal_eval, node.args))]
+    return [slice(None)]
 
 
 @functools.cache
 def executed():
-    """Collect the sections whose commands tests take. One without a heading stands for its whole page."""
+    """Collect the commands that tests take, by section. A section without a heading stands for its whole page."""
     sources = (path.read_text(encoding="utf-8") for path in (tutorials.ROOT / "tests").rglob("*.py"))
-    return {each for source in sources if _TAKES_COMMANDS.search(source) for each in sections_taken_in(source)}
+    taken = defaultdict(set)
+    for source in filter(_TAKES_COMMANDS.search, sources):
+        for section, part in sections_taken_in(source):
+            taken[section].update(tutorials.commands(*section)[part])
+    return dict(taken)
 
 
 def not_executed(page, heading):
     """List a section's commands that no test takes: those after a prompt, in a block without one, and in sentences."""
-    is_taken = {(page,), (page, heading)} & executed()
-    found = [] if is_taken else tutorials.commands(page, heading)
+    taken = executed().get((page,), set()) | executed().get((page, heading), set())
+    found = [each for each in tutorials.commands(page, heading) if each not in taken]
     section = tutorials.text(page, heading)
     fence = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
     for language, block in fence.findall(section):
@@ -83,7 +105,7 @@ def not_executed(page, heading):
 
 @functools.cache
 def all_executed_commands():
-    return {command.partition(" #")[0].strip() for taken in executed() for command in tutorials.commands(*taken)}
+    return {command.partition(" #")[0].strip() for taken in executed().values() for command in taken}
 
 
 @pytest.mark.parametrize("page", pages())
