@@ -19,6 +19,7 @@ VERSIONS = {
     "0.3.0": "467c1fa3",
     "0.4.0": "0a8502be",
     "0.5.0": "94b1868a",
+    "0.6.0": "84bfaa1d",
 }
 """The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())

@@ -25,7 +25,7 @@ from fedward_protocol.job_token import verify
 from fedward_protocol.plan import Data
 
 VERSIONS = releases.since("0.3.0")
-SLICE_NETWORKS = {"0.3.0": "ResNetUNet", "0.4.0": "MobileNetUNet", "0.5.0": "MobileNetUNet"}
+SLICE_NETWORKS = {"0.3.0": "ResNetUNet", "0.4.0": "MobileNetUNet", "0.5.0": "MobileNetUNet", "0.6.0": "MobileNetUNet"}
 """What each version's automatic jobs train on slices."""
 SETTINGS = {
     "segmentation": ("north", ["model.auto={}"]),
