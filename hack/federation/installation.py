@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,8 @@ from hack.federation import prometheus
 from hack.kube.build import FOR_NODES, binaries, build, cache
 from hack.kube.cluster import Cluster, hub_and_hospital
 from hack.kube.device_plugin import DevicePlugin
-from hack.kube.machine import DEVICE_PLUGINS
+from hack.kube.machine import DEVICE_PLUGINS, Machine
+from hack.kube.network import Namespace
 from hack.kube.waiting import PATIENCE_S, wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -95,6 +97,11 @@ class Installation:
         for site in self.sites.values():
             allocate(site, self.folder / "data" / site.name)
         self.seconds["clusters up, images loaded"] = time.monotonic() - started
+
+    def second_hospital_node(self) -> AbstractContextManager[Machine]:
+        """Give the hospitals' cluster a second node for the time of a `with` block. It has no route to the hub."""
+        network = Namespace("fw-worker", "10.200.0.4", "10.212.0.0/16", self.hospital.network.host.services)
+        return self.hospital.second_node(network, [self._images[name] for name in ("operator", "gateway", "trainer")])
 
     def install_hub(self, *more: str) -> None:
         """`helm install` at the hub."""

@@ -1,11 +1,12 @@
-"""A cluster with one node, DNS and volumes, in its own network namespace."""
+"""A cluster with DNS, volumes and one or two nodes, each in its own network namespace."""
 
 from __future__ import annotations
 
 import json
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from hack.kube import essentials
@@ -44,9 +45,33 @@ class Cluster:
         self.kubectl("apply", "-f", "-", manifest={"apiVersion": "v1", "kind": "List", "items": items})
         self.machine.start()
         kubeconfig = str(self.plane.admin_kubeconfig)
-        self._help("volume_provisioner", kubeconfig, str(self.volumes), self.machine.name)
-        self._help("network_policy_agent", kubeconfig, self.network.name)
+        self._helpers.append(_start_module(self._folder, "volume_provisioner", kubeconfig, str(self.volumes)))
+        self._helpers.append(_start_module(self._folder, "network_policy_agent", kubeconfig, self.network.name))
         wait_until("names are answered", self._names_are_answered)
+
+    @contextmanager
+    def second_node(self, network: Namespace, images: Iterable[Path]) -> Iterator[Machine]:
+        """Add a node with these images, and remove it afterwards. Meanwhile the device plugins belong to it."""
+        folder = self._folder / network.name
+        dns = essentials.dns_address(self.network.host.services)
+        machine = Machine(self._binaries, folder, network, self.plane, dns)
+        machine.throttles = self.machine.throttles
+        with ExitStack() as afterwards:
+            # The kubelet that starts last gets the device plugins back.
+            afterwards.callback(self.machine.start_kubelet)
+            afterwards.callback(self.machine.kill_kubelet)
+            afterwards.callback(self.kubectl, "delete", "node", machine.name, "--ignore-not-found")
+            afterwards.callback(network.remove)
+            afterwards.callback(machine.stop)
+
+            network.make()
+            network.join(self.network)
+            machine.runtime.start()
+            machine.runtime.load([*essentials.archives(self._binaries, self._folder / "essentials"), *images])
+            machine.start()
+            agent = _start_module(folder, "network_policy_agent", str(self.plane.admin_kubeconfig), network.name)
+            afterwards.callback(agent.stop)
+            yield machine
 
     def kubectl(self, *arguments: str, manifest: object = None) -> str:
         """Run kubectl as the administrator and return what it printed.
@@ -81,13 +106,13 @@ class Cluster:
         unmount_below(self.volumes)
         self.network.remove()
 
-    def _help(self, module: str, *arguments: str) -> None:
-        command = [sys.executable, "-m", f"hack.kube.{module}", *arguments]
-        self._helpers.append(Component(command, self._folder / f"{module}.log", module))
-
     def _names_are_answered(self) -> bool:
         found = json.loads(self.kubectl("get", "deployment", "coredns", "-n", "kube-system", "-o", "json"))
         return bool(found["status"].get("readyReplicas"))
+
+
+def _start_module(logs: Path, module: str, *arguments: str) -> Component:
+    return Component([sys.executable, "-m", f"hack.kube.{module}", *arguments], logs / f"{module}.log", module)
 
 
 def hub_and_hospital(binaries: Path, folder: Path) -> tuple[Cluster, Cluster]:

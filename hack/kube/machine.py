@@ -21,7 +21,7 @@ _SHARES = 4 * 1024
 
 
 class Machine:
-    """A cluster's one node.
+    """A node of a cluster.
 
     Attributes:
         throttles: whether a kubelet that starts from now on enforces the CPU limits of containers.

@@ -10,7 +10,7 @@ from hack.kube.control_plane import Host
 CONSOLE = "10.200.0.254"
 """This machine's address for the others; kubectl and helm connect from it."""
 
-_WAN, _CONSOLE = "wan", "console"
+_WAN, _LAN, _CONSOLE = "wan", "lan", "console"
 
 
 class Namespace:
@@ -48,6 +48,13 @@ class Namespace:
         for one, another in ((self, other), (other, self)):
             one.run("ip", "link", "set", name, "up")
             one.run("ip", "route", "add", f"{another.address}/32", "dev", name, "src", one.address)
+
+    def join(self, other: Namespace) -> None:
+        """Connect it to another node of its cluster. Their pods keep their addresses, which network policies need."""
+        self.wire(other, _LAN)
+        for one, another in ((self, other), (other, self)):
+            one.run("ip", "route", "add", another.pods, "via", another.address, "dev", _LAN, "src", one.address)
+            one.run("iptables", "-t", "nat", "-I", "POSTROUTING", "-s", one.pods, "-d", another.pods, "-j", "ACCEPT")
 
     def close(self) -> None:
         """Drop and count all incoming connections from other machines."""

@@ -1,6 +1,8 @@
 """Provision a volume in memory, of the requested size, for each claim of the cluster's default class.
 
-`python -m hack.kube.volume_provisioner KUBECONFIG FOLDER NODE`
+Like a network disk, each volume can be mounted on any node.
+
+`python -m hack.kube.volume_provisioner KUBECONFIG FOLDER`
 """
 
 from __future__ import annotations
@@ -21,8 +23,8 @@ _VOLUMES = "/api/v1/persistentvolumes"
 class VolumeProvisioner:
     """Creates and deletes the volumes of one cluster."""
 
-    def __init__(self, api: Api, folder: Path, node: str) -> None:
-        self._api, self._folder, self._node = api, folder, node
+    def __init__(self, api: Api, folder: Path) -> None:
+        self._api, self._folder = api, folder
 
     def provide(self) -> None:
         """Create the volumes of pending claims, and delete released ones.
@@ -53,7 +55,7 @@ class VolumeProvisioner:
             size = claim["spec"]["resources"]["requests"]["storage"].removesuffix("i")
             options = f"size={size},uid={_USER},gid={_USER},mode=0770"
             subprocess.run(["mount", "-t", "tmpfs", "-o", options, "fedward", str(path)], check=True)
-        hostname = {"key": "kubernetes.io/hostname", "operator": "In", "values": [self._node]}
+        hostname = {"key": "kubernetes.io/hostname", "operator": "Exists"}
         return {
             "apiVersion": "v1",
             "kind": "PersistentVolume",
@@ -81,7 +83,7 @@ def _is_ours(thing: dict[str, Any]) -> bool:
 
 if __name__ == "__main__":
     api = Api(Path(sys.argv[1]))
-    provisioner = VolumeProvisioner(api, Path(sys.argv[2]), sys.argv[3])
+    provisioner = VolumeProvisioner(api, Path(sys.argv[2]))
     for _ in api.changes(_CLAIMS, _VOLUMES):
         try:
             provisioner.provide()
