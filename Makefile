@@ -174,6 +174,7 @@ lock: setup     ## resolve the locked requirements anew
 	  $(BIN)/uv pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-header --no-annotate \
 	    --python-version 3.11 --extra $$extra --constraint $(REQUIREMENTS)/dev.txt pyproject.toml -o $(REQUIREMENTS)/$$extra.txt || exit 1; \
 	done
+	@$(BIN)/python scripts/check_wheels.py
 
 clean:          ## remove what was built, not what was trained
 	rm -rf $(VENV) .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache

@@ -17,7 +17,7 @@ _IMAGING = ("numpy", "nibabel", "scipy", "PIL", "nrrd", "SimpleITK", "tifffile")
 _OF_UNIX = ("fcntl", "resource", "pwd", "grp", "termios")
 _MODULES = {
     "cli": ("typer", "rich", "ruamel", "yaml", "jinja2", "tensorboard", "prometheus_client", "zstandard", *_IMAGING),
-    "dicom": ("pydicom", "jpeg_ls", "dicomweb_client"),
+    "dicom": ("pydicom", "dicomweb_client"),
     "node": ("torch", "monai", "safetensors", "ignite"),
     "phantom": ("nilearn", "nibabel", "scipy"),
     "tracking": ("mlflow",),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
@@ -13,7 +13,7 @@ from pydicom import uid
 from pydicom.dataset import Dataset, FileMetaDataset
 from pydicom.encaps import encapsulate, generate_frames
 from pydicom.pixels.decoders.base import get_decoder
-from pydicom.pixels.processing import apply_color_lut
+from pydicom.pixels.processing import apply_color_lut, convert_color_space
 from pydicom.pixels.utils import pixel_array
 
 from fedward_imaging.dicom.attributes import PIXEL_TAGS, Attributes, transfer_syntax
@@ -28,6 +28,7 @@ MOST_FRAMES = 100_000
 _GDCM_SYNTAXES = (uid.JPEGExtended12Bit, uid.JPEGLossless, uid.JPEGLosslessSV1)
 """The transfer syntaxes that GDCM decodes, because pydicom's plugin for them is under the GPL."""
 _JPEG_FRAME_MARKERS = (0xC0, 0xC1, 0xC2, 0xC3, 0xF7)
+_JPEG_SCAN_MARKER = 0xDA
 _WRONG_SIZE = "an image has another size than its header states; export the series again"
 
 
@@ -143,6 +144,10 @@ class Decoder:
             return np.asarray(colours >> 8 if colours.max() > 255 else colours, np.uint8)
         if self._streams:
             _check_stream(self._streams[index], self._syntax, self._pixels)
+        if self._syntax in uid.JPEGLSTransferSyntaxes:
+            colours = _decompress_jpeg_ls(self._streams[index], self._pixels, samples=3)
+            is_ybr = self._dataset.PhotometricInterpretation in ("YBR_FULL", "YBR_FULL_422")
+            return convert_color_space(colours, "YBR_FULL", "RGB") if is_ybr else colours
         if self._syntax not in _GDCM_SYNTAXES:
             return pixel_array(self._dataset, index=index)
         image = _bare_image(self._streams[index], self._syntax, self._pixels)
@@ -175,12 +180,54 @@ def _stored_bits(values: NDArray[Any], pixels: PixelFormat) -> NDArray[Any]:
 
 def _decompress(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> NDArray[Any]:
     _check_stream(stream, syntax, pixels)
+    if syntax in uid.JPEGLSTransferSyntaxes:
+        return _decompress_jpeg_ls(stream, pixels, samples=1)
     if syntax in uid.JPEG2000TransferSyntaxes:
         syntax = uid.JPEG2000  # Pillow's decoder also reads the high-throughput variants
     image = _bare_image(stream, syntax, pixels)
     if syntax in _GDCM_SYNTAXES:
         return decompress_with_gdcm(image)
     return get_decoder(syntax).as_array(image, raw=True)[0]
+
+
+def _decompress_jpeg_ls(stream: bytes, pixels: PixelFormat, samples: int) -> NDArray[Any]:
+    """Decode a frame to (rows, columns, samples) with GDCM. pydicom's plugin would need a compiler on Python 3.14.
+
+    The stream's own bit depth counts, because it may differ from the header's.
+    """
+    bits, _, _, components = struct.unpack_from(">BHHB", stream, _segment(stream, _JPEG_FRAME_MARKERS))
+    if components != samples or bits > pixels.dtype.itemsize * 8:
+        raise DicomError(_WRONG_SIZE)
+    if bits < 8:
+        stream = _with_default_thresholds(stream, bits)
+    width = 8 if bits <= 8 else 16
+    coded = replace(pixels, bits_allocated=width, bits_stored=width, kind="u")
+    image = _bare_image(stream, uid.JPEGLSNearLossless, coded)
+    if samples > 1:
+        image.SamplesPerPixel = samples
+        image.PlanarConfiguration = 0
+        image.PhotometricInterpretation = "RGB"
+    values = decompress_with_gdcm(image).astype(pixels.dtype)
+    unused = pixels.dtype.itemsize * 8 - bits
+    return (values << unused >> unused).reshape(pixels.rows, pixels.columns, samples)
+
+
+def _with_default_thresholds(stream: bytes, bits: int) -> bytes:
+    """State the default coding thresholds of ITU-T T.87, C.2.4.1.1, which GDCM gets wrong for fewer than 8 bits.
+
+    Thresholds that the stream states itself come later, and so take precedence.
+    """
+    scan = _segment(stream, (_JPEG_SCAN_MARKER,))
+    tolerance = stream[scan + 1 + 2 * stream[scan]]
+    highest = (1 << bits) - 1
+    thresholds = []
+    previous = tolerance + 1
+    for least, of_8_bits, weight in ((2, 3, 3), (3, 7, 5), (4, 21, 7)):
+        scaled = max(least, (of_8_bits >> (8 - bits)) + weight * tolerance)
+        previous = scaled if previous <= scaled <= highest else previous
+        thresholds.append(previous)
+    marker, length, kind, reset = 0xFFF8, 13, 1, 64
+    return stream[:2] + struct.pack(">HHB5H", marker, length, kind, highest, *thresholds, reset) + stream[2:]
 
 
 def _check_stream(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> None:
@@ -202,15 +249,20 @@ def _declared_size(stream: bytes, syntax: uid.UID) -> tuple[int, ...]:
     if syntax in uid.JPEG2000TransferSyntaxes:
         right, bottom, left, top = struct.unpack_from(">4I", stream, stream.index(b"\xff\x4f\xff\x51") + 8)
         return bottom - top, right - left
+    return struct.unpack_from(">2H", stream, _segment(stream, _JPEG_FRAME_MARKERS) + 1)
+
+
+def _segment(stream: bytes, markers: tuple[int, ...]) -> int:
+    """Return where the content of the first JPEG segment with one of these markers starts."""
     position = 0
-    while (marker := stream[position + 1]) not in _JPEG_FRAME_MARKERS:
+    while (marker := stream[position + 1]) not in markers:
         if marker == 0xFF:  # a fill byte
             position += 1
         elif marker == 0xD8:  # the start of the image has no length
             position += 2
         else:
             position += 2 + int.from_bytes(stream[position + 2 : position + 4])
-    return struct.unpack_from(">2H", stream, position + 5)
+    return position + 4
 
 
 def _bare_image(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> Dataset:

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 from hack.dicom_files import item, save, write_series
 from pydicom import uid
+from pydicom.encaps import encapsulate
 from tests.unit.imaging.dicom.reading import OBLIQUE, series_in, stack_in, volume_in
 
 from fedward_imaging.dicom.errors import DicomError
@@ -18,6 +19,10 @@ from fedward_imaging.dicom.stacks import choices, select_stack
 from fedward_imaging.dicom.volumes import read_volume, resample
 
 VALUES = np.random.default_rng(0).integers(0, 4000, (7, 5, 6))
+ONES_IN_JPEG_LS = bytes.fromhex(
+    "ffd8fff7000b100010001001011100fff8000d01ffff0012004301140040ffda0008010100000000"
+    "401801004010080402010101010101010101003fff7ffeffd9"
+)
 ONE_SERIES = {"SeriesInstanceUID": "1.2.3", "StudyInstanceUID": "1.2.4", "FrameOfReferenceUID": "1.2.5"}
 
 
@@ -232,7 +237,10 @@ def test_a_series_that_would_be_distorted_is_refused(tmp_path, attributes, reaso
 @pytest.mark.parametrize("syntax", [None, uid.RLELossless, uid.JPEGLSLossless])
 def test_a_last_slice_that_is_cut_anywhere_is_noticed(tmp_path, syntax):
     last = write_series(tmp_path, np.ones((16, 16, 2)))[-1]
-    if syntax:
+    if syntax == uid.JPEGLSLossless:
+        last.file_meta.TransferSyntaxUID = syntax
+        last.add_new("PixelData", "OB", encapsulate([ONES_IN_JPEG_LS]))
+    elif syntax:
         last.compress(syntax)
     path = Path(save(last).filename)
     whole = path.read_bytes()
