@@ -84,13 +84,7 @@ def explain(error: Exception) -> RefusedError:
     if isinstance(error, ModuleNotFoundError):
         detail = f"the program needs the Python package {error.name}, which is not installed in the trainer image"
         return RefusedError(Reason.TRAINING_FAILED, detail)
-    frames = traceback.extract_tb(error.__traceback__)
-    program = [each for each in frames if Path(each.filename).is_relative_to(Path(sys.argv[0]).parent)]
-    own = [each for each in frames if "site-packages" not in each.filename and "dist-packages" not in each.filename]
-    place = (program or own or frames)[-1]
-    detail = (
-        f"{type(error).__name__} in {Path(place.filename).name}, line {place.lineno}; the site's log has the details"
-    )
+    detail = f"{_describe_place(error)}; the site's log has the details"
     if isinstance(error, BdbQuit):
         detail += "; a breakpoint needs the program to run alone: FEDWARD_DATA=DIR python PROGRAM"
     if isinstance(error, FileNotFoundError) and sys.argv[0].endswith(".py"):
@@ -98,6 +92,19 @@ def explain(error: Exception) -> RefusedError:
     if VARIABLE in os.environ and job().initial is not None and re.search("CUDA|NVIDIA|NCCL|GPU|_cuda", str(error)):
         detail += "; the first model is created without a GPU, so use the GPU only after fedward.connect()"
     return RefusedError(Reason.TRAINING_FAILED, detail)
+
+
+def _describe_place(error: Exception) -> str:
+    """Name an error's type and its place in the program, or else the last place outside installed packages."""
+    is_file = sys.argv[0].endswith(".py")
+    if is_file and (place := find_place(error, Path(sys.argv[0]).parent)):
+        # The hospital gets the exact type, of which the hub gets only a base class.
+        is_base = place.exception in (kind.__name__ for kind in type(error).__mro__)
+        return f"{type(error).__name__ if is_base else place.exception} in {Path(place.file).name}, line {place.line}"
+    frames = traceback.extract_tb(error.__traceback__)
+    own = [each for each in frames if "site-packages" not in each.filename and "dist-packages" not in each.filename]
+    last = (own or frames)[-1]
+    return f"{type(error).__name__} in {Path(last.filename).name}, line {last.lineno}"
 
 
 if __name__ == "__main__":

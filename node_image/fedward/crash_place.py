@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import traceback
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -12,6 +14,10 @@ from pathlib import Path
 from fedward_protocol.crashes import EXCEPTIONS, CrashPlace
 
 _FILE = "crash.json"
+_FROM_WORKER = re.compile(r"Caught \w+ in [^\n]+\nOriginal (?=Traceback)")
+_TRACEBACK = re.compile(r"^Traceback \(most recent call last\):\n((?:  .*\n)+)([\w.]*)", re.MULTILINE)
+_FRAME = re.compile(r'^  File "(.+)", line (\d+), in ', re.MULTILINE)
+_UNRELATED = "\nDuring handling of the above exception, another exception occurred:\n"
 
 
 def find_place(error: BaseException, code: Path) -> CrashPlace | None:
@@ -21,11 +27,10 @@ def find_place(error: BaseException, code: Path) -> CrashPlace | None:
     """
     root = os.path.realpath(code)
     for cause in reversed(_causes(error)):
-        for frame, line in reversed(list(traceback.walk_tb(cause.__traceback__))):
-            file = Path(os.path.realpath(frame.f_code.co_filename))
+        for exception, name, line in _frames(cause):
+            file = Path(os.path.realpath(name))
             if file.suffix == ".py" and file.is_relative_to(root) and file.exists():
-                listed = (kind.__name__ for kind in type(cause).__mro__ if kind.__name__ in EXCEPTIONS)
-                return CrashPlace(next(listed, "Exception"), file.relative_to(root).as_posix(), line or 0)
+                return CrashPlace(exception, file.relative_to(root).as_posix(), line)
     return None
 
 
@@ -44,6 +49,22 @@ def read_place(folder: Path) -> CrashPlace | None:
     with suppress(OSError, ValueError, TypeError):
         return CrashPlace(**json.loads((folder / _FILE).read_text()))
     return None
+
+
+def _frames(error: BaseException) -> Iterator[tuple[str, str, int]]:
+    """Yield the reportable exception type, the file and the line of each frame of an error, the innermost first.
+
+    PyTorch raises the error of a DataLoader's worker again in the main process, with the worker's frames as text.
+    """
+    listed = next((kind.__name__ for kind in type(error).__mro__ if kind.__name__ in EXCEPTIONS), "Exception")
+    text = error.args[0] if error.args and isinstance(error.args[0], str) else ""
+    if heading := _FROM_WORKER.match(text):
+        chain = text[heading.end() :].rpartition(_UNRELATED)[2]
+        for frames, exception in _TRACEBACK.findall(chain):
+            for name, number in reversed(_FRAME.findall(frames)):
+                yield exception if exception in EXCEPTIONS else listed, name, int(number)
+    for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
+        yield listed, frame.f_code.co_filename, line or 0
 
 
 def _causes(error: BaseException) -> list[BaseException]:
