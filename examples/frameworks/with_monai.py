@@ -29,6 +29,7 @@ def train_round(task, model, loader):
         if previous:
             for part, state in zip(parts, torch.load(previous), strict=True):
                 part.load_state_dict(state)
+            task.load(model)
         trainer.run()
         torch.save([part.state_dict() for part in parts], new)
 

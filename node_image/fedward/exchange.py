@@ -31,6 +31,20 @@ NOT_LOADED_WARNING = Advice(
     "the program answered a task without task.load(), so it used weights of its own, and those scores were left out",
     "call task.load(model) first in every task",
 )
+NOT_RELOADED = "not-reloaded"
+"""The name of such a file for a program that has resumed from a checkpoint, and loaded no weights after that."""
+NOT_RELOADED_WARNING = Advice(
+    "the program got a checkpoint and did not call task.load() after it; if that checkpoint holds weights, the site "
+    "trained on from its own model instead of the federation's",
+    "call task.load(model) after resuming and before training",
+)
+NO_PROXIMAL_TERM = "no-proximal-term"
+"""The name of such a file for a program that has trained without the penalty that the job sets."""
+NO_PROXIMAL_TERM_WARNING = Advice(
+    "the job sets training.proximal, but the program never called task.proximal_term(), so this is not FedProx unless "
+    "the program has a penalty of its own",
+    "add task.proximal_term(model) to the loss",
+)
 
 
 class DivergedError(RefusedError):
@@ -58,6 +72,7 @@ class Exchange:
         self._contributed_round: int = fields.get("contributed_round", 0)
         self._best_round: int = fields.get("best_round", 0)
         self._is_loaded = False
+        self._may_have_own_weights = False
         self._anchor: dict[str, Any] = {}
         self.round: int = fields["round"]
         self.trains: bool = fields["trains"]
@@ -70,6 +85,18 @@ class Exchange:
             weights |= self._read_local()
         load_into(model, weights)
         self._is_loaded = True
+        self._may_have_own_weights = False
+
+    def expect_reload(self) -> None:
+        """Note that the program resumes from a checkpoint, which may replace the weights that it has loaded."""
+        self._may_have_own_weights = True
+
+    def check_training(self) -> None:
+        """Warn if the program may have trained from its own weights, or without the job's proximal term."""
+        if self._may_have_own_weights:
+            self._warn(NOT_RELOADED, NOT_RELOADED_WARNING)
+        if self._job.plan["model"].get("script") and self._job.plan["training"]["proximal"] and not self._anchor:
+            self._warn(NO_PROXIMAL_TERM, NO_PROXIMAL_TERM_WARNING)
 
     def check_loaded(self, model: Model) -> bool:
         """Return whether `model` got the round's global weights, and warn if it did not.
@@ -78,9 +105,13 @@ class Exchange:
         """
         if self._is_loaded or self._has_received_weights(model):
             return True
-        warnings.warn(NOT_LOADED_WARNING, stacklevel=3)
-        (self._job.state / NOT_LOADED).touch()
+        self._warn(NOT_LOADED, NOT_LOADED_WARNING)
         return False
+
+    def _warn(self, marker: str, advice: Advice) -> None:
+        """Warn in the site's log, and leave the file by which `fedward run` repeats the warning."""
+        warnings.warn(advice, stacklevel=4)
+        (self._job.state / marker).touch()
 
     def _has_received_weights(self, model: Model) -> bool:
         own = arrays_of(model)

@@ -99,12 +99,15 @@ class Task:
         """Carry an optimiser and a schedule from round to round, also across a restart of the program.
 
         Use it as `with task.checkpoint() as (previous, new):`. Resume from `previous` unless it is None, train, and
-        save a file or a folder at `new`. If resuming restores weights too, call `load` after it.
+        save a file or a folder at `new`. Call `load` after resuming, which may have restored the site's own weights.
         """
         checkpoints = Checkpoints(self._job.state, self.round)
         if self._federation._is_main:
             checkpoints.discard()
-        yield checkpoints.previous(), checkpoints.draft
+        previous = checkpoints.previous()
+        if previous is not None:
+            self._exchange.expect_reload()
+        yield previous, checkpoints.draft
         if self._federation._is_main and self.trains:
             checkpoints.keep()
 
@@ -212,6 +215,7 @@ class Task:
         output = None
         if self.trains:
             self._check_samples(samples)
+            self._exchange.check_training()
             written = self._exchange.write(model)
             output = {"digest": written.digest.hex(), "nbytes": written.nbytes}
         self._enter(self._stage)

@@ -362,10 +362,11 @@ def test_sites_write_into_their_own_folders_and_the_run_names_a_programs_mistake
     text = SMALL.format(work="model['w'] += 1; print(federation.site.split('.')[0], file=open('last.pt', 'w'))")
     (tmp_path / "code/train.py").write_text(text.replace("task.load(model)", "import helpers"))
     monkeypatch.chdir(tmp_path)
-    settings = ("sites.names=[north,south]", "rounds.count=1")
+    settings = ("sites.names=[north,south]", "rounds.count=1", "training.proximal=0.1")
     result = federate(tmp_path, overrides=settings, program=tmp_path / "code/train.py")
     assert sorted(path.read_text() for path in tmp_path.rglob("last.pt")) == ["north\n", "south\n"]
-    assert {"ModuleLeftBehind", "ModelNotLoaded"} <= {problem.reason for problem in result.problems}
+    reasons = {problem.reason for problem in result.problems}
+    assert {"ModuleLeftBehind", "ModelNotLoaded", "ProximalTermUnused"} <= reasons
 
 
 @pytest.mark.usefixtures("forked")

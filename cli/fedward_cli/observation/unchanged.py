@@ -12,6 +12,8 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 REASON = "ModelUnchanged"
 _NOT_LOADED = "ModelNotLoaded"
+_NOT_RELOADED = "ModelNotReloaded"
+_PROXIMAL_IGNORED = "ProximalTermUnused"
 _LEFT_BEHIND = "ModuleLeftBehind"
 _SHARED = "FilesShared"
 _SHOWN_ROUNDS = 5
@@ -43,20 +45,24 @@ def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = Fals
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
     """Yield warnings about the sites' training programs, from the marker files in their state folders.
 
-    A program may have changed no weight, not loaded the global model, imported modules that the job lacks, or changed
-    files that all local sites share.
+    A program may have changed no weight, not loaded the global model, ignored a setting, imported modules that the job
+    lacks, or changed files that all local sites share.
     """
     # The tracker's image lacks these modules.
-    from fedward.exchange import NOT_LOADED, NOT_LOADED_WARNING, UNCHANGED, UNCHANGED_REMEDY
+    from fedward import exchange
     from fedward.working_folder import LEFT_BEHIND, SHARED
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
     for site in sites:
         state = folder.program(site)
-        if rounds := [number for number in changed if (state / f"{UNCHANGED}{number}").exists()]:
-            yield _problem(rounds, UNCHANGED_REMEDY, site)
-        if (state / NOT_LOADED).exists():
-            yield Problem.of(_NOT_LOADED, NOT_LOADED_WARNING, site=site)
+        if rounds := [number for number in changed if (state / f"{exchange.UNCHANGED}{number}").exists()]:
+            yield _problem(rounds, exchange.UNCHANGED_REMEDY, site)
+        if (state / exchange.NOT_LOADED).exists():
+            yield Problem.of(_NOT_LOADED, exchange.NOT_LOADED_WARNING, site=site)
+        if (state / exchange.NOT_RELOADED).exists():
+            yield Problem.of(_NOT_RELOADED, exchange.NOT_RELOADED_WARNING, site=site)
+        if (state / exchange.NO_PROXIMAL_TERM).exists():
+            yield Problem.of(_PROXIMAL_IGNORED, exchange.NO_PROXIMAL_TERM_WARNING, site=site)
         if (state / LEFT_BEHIND).exists():
             modules = listed((state / LEFT_BEHIND).read_text().split())
             statement = f"the program imported {modules}, which a hospital would not receive"

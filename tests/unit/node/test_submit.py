@@ -63,3 +63,18 @@ def test_a_part_can_be_compiled_before_or_after_connecting(first, later):
         model[later] += task.trains
         task.submit(model, 1)
     assert model[later] == 7
+
+
+@pytest.mark.parametrize("loads_again", [False, True])
+def test_resuming_without_loading_the_global_weights_again_gets_a_warning(recwarn, loads_again):
+    model = {"w": np.zeros(1, "f4")}
+    for task in fedward.connect(model, training_cases=12, validation_cases=2):
+        task.load(model)
+        if task.trains:
+            with task.checkpoint() as (_, new):
+                if loads_again:
+                    task.load(model)
+                model["w"] += 1
+                new.touch()
+        task.submit(model, 12)
+    assert sum("got a checkpoint" in str(each.message) for each in recwarn) == (0 if loads_again else 1)

@@ -197,3 +197,9 @@ def test_every_policy_in_the_documentation_is_valid():
     assert {"hospital-admin.md", "researcher.md"} <= {page for page, _ in found}
     for _, spec in found:
         SitePolicySpec.model_validate(spec)
+
+
+def test_the_manuals_code_for_lightning_is_that_of_the_tested_example():
+    (code,) = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/how-to/frameworks.md").read_text())
+    assert "task.load(model)" in code
+    assert code in (ROOT / "examples/frameworks/with_lightning.py").read_text()
