@@ -114,7 +114,7 @@ EOF
 }
 
 install_chart() {
-  helm upgrade --install fedward-site "$bundle/charts/fedward-site" --namespace $namespace \
+  helm upgrade --install fedward-site "$bundle/charts/fedward-site" --namespace $namespace --timeout 10m \
     --values <(echo "images: {trainer: {repository: fedward-$trainer}}") \
     --values "$1" --values "$2" --set imageRegistry=localhost --set-string "commonAnnotations.fedward\.io/build=$build"
 }
@@ -139,14 +139,6 @@ for volume in "${@:3}"; do create_volume "${volume%%=*}" "${volume#*=}"; done
 import_images
 # A rebuilt image has the name of the one it replaces, so only this annotation makes the pods restart.
 build=$(k3s ctr images list 'name~=^localhost/fedward-' | awk '{print $1, $3}' | sort | sha256sum | cut -c1-16)
-errors=$(mktemp)
-trap 'rm "$errors"' EXIT
-# Helm does not wait until the API server offers a kind that it has just defined. A further run completes the release.
-for attempt in {1..5}; do
-  if install_chart "$1" "$2" 2>"$errors"; then break; fi
-  if [ "$attempt" = 5 ] || ! grep -qF 'no matches for kind "SitePolicy"' "$errors"; then fail "$(cat "$errors")"; fi
-  sleep "$attempt"
-done
-cat "$errors" >&2
+install_chart "$1" "$2"
 k3s kubectl rollout status deployment --namespace $namespace --timeout 10m || true  # the test finds the reason
 helm test fedward-site --namespace $namespace --logs

@@ -85,7 +85,7 @@ podSecurityContext: {}
 
 crds:
   # Install and upgrade the custom resource definitions. They stay when the chart is uninstalled.
-  # Set to false if another Fedward chart in this cluster already installs them.
+  # Those of another Fedward release in this cluster are left to it. With Argo CD, set this to false instead.
   enabled: true
 
 # All traffic that Fedward does not need is denied.

@@ -18,7 +18,6 @@ ROOT = Path(__file__).resolve().parents[2]
 CHARTS = {"hub": ROOT / "charts/fedward-hub", "site": ROOT / "charts/fedward-site"}
 VALUES = ROOT / "tests/charts/values"
 MISSING = "no helm: run `make kube`, or put helm on the PATH"
-KIND_UNKNOWN = 'no matches for kind "SitePolicy"'
 
 RELEASE = NAMESPACE = "fedward"
 
@@ -43,17 +42,11 @@ def helm() -> Path | None:
 def run(*arguments: str | Path, given: str | None = None, binary: str = "helm") -> str:
     """Run helm, or `helm3`, and return its output; `given` is its standard input.
 
-    Helm does not wait until the API server offers a kind that it has just defined, so a site's first installation can
-    fail at its policy. It is then continued with `helm upgrade`, as the manual tells an administrator to do.
-
     Raises:
         HelmError: helm failed.
     """
     command = [str(part) for part in (tool(binary) or binary, *arguments)]
     done = subprocess.run(command, input=given, capture_output=True, text=True)
-    if done.returncode and "failed post-" in done.stderr and KIND_UNKNOWN in done.stderr:
-        command[1] = "upgrade"
-        done = subprocess.run(command, input=given, capture_output=True, text=True)
     if done.returncode:
         raise HelmError(done.stderr)
     return done.stdout

@@ -20,6 +20,7 @@ import urllib3
 
 from hack.kube.certificates import ClusterAuthority
 from hack.kube.component import Component
+from hack.kube.install_hook import InstallHook
 from hack.kube.nodes import GPU, STAGES, node
 from hack.kube.waiting import PATIENCE_S, wait_until
 
@@ -44,9 +45,9 @@ class Host:
 
 
 class ControlPlane:
-    """One cluster without nodes; its state is in `folder`."""
+    """One cluster without nodes; its state is in `folder`. Its API server acts as one of `api_servers`."""
 
-    def __init__(self, binaries: Path, folder: Path, host: Host | None = None) -> None:
+    def __init__(self, binaries: Path, folder: Path, host: Host | None = None, *, api_servers: int = 1) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self._binaries, self._folder, self._host = binaries, folder, (host := host or Host())
         self.authority = ClusterAuthority(folder / "pki", datetime.now(UTC))
@@ -54,6 +55,8 @@ class ControlPlane:
         self._port = host.port or free
         self._serving = self.authority.server(host.address, str(ipaddress.ip_network(host.services)[1]))
         self._running: dict[str, Component] = {}
+        self._api_servers = api_servers
+        self._install_hook: InstallHook | None = None
         self._admin = self.authority.client("admin", _ADMINISTRATORS)
         self.admin_kubeconfig = self.kubeconfig("admin", _ADMINISTRATORS)
 
@@ -94,6 +97,7 @@ class ControlPlane:
             # For `kubectl logs` and `exec`: the API server's certificate for kubelets.
             *(f"--kubelet-client-certificate={self._admin[0]}", f"--kubelet-client-key={self._admin[1]}"),
             "--kubelet-preferred-address-types=InternalIP",
+            f"--apiserver-count={self._api_servers}",
         )
         server.wait_until(self._is_ready)
 
@@ -114,6 +118,10 @@ class ControlPlane:
             *("--secure-port=0", "--kube-api-qps=1000", "--kube-api-burst=1000"),
         )
 
+    def start_install_hook(self) -> None:
+        """Let a site's first `helm install` end, although no container runs."""
+        self._install_hook = self._install_hook or InstallHook(self)
+
     def start_scheduler(self) -> None:
         """Start the scheduler."""
         self._start(
@@ -125,6 +133,7 @@ class ControlPlane:
 
     def start_nodes(self, *names: str, gpus: int = 8) -> None:
         """Create simulated nodes, on which every pod runs at once and until a test ends it."""
+        self.start_install_hook()
         stages = self._folder / "stages.yaml"
         stages.write_text(STAGES)
         self._start(
@@ -164,6 +173,8 @@ class ControlPlane:
 
     def stop(self) -> None:
         """End every process, the last one started first."""
+        if self._install_hook is not None:
+            self._install_hook.stop()
         while self._running:
             self._running.popitem()[1].stop()
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from fedward_operator import handlers
 from fedward_operator.api.common import check_positive, parse_duration
 from fedward_operator.diagnosis import Level, check_namespace
+from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, UnavailableError, load_configuration
 from fedward_operator.kube.controller import Manager
 from fedward_operator.kube.election import LeaderElection, LeadershipLostError
@@ -28,6 +29,8 @@ from fedward_protocol.backoff import Backoff
 
 _log = logging.getLogger(__name__)
 _BACKOFF = Backoff(first=0.5, cap=5.0)
+_KINDS = {"hub": (kinds.FEDERATED_JOB, kinds.FEDERATED_SITE), "site": (kinds.SITE_JOB, kinds.SITE_POLICY)}
+"""The kinds that Kopf watches in each role."""
 
 LEADERSHIP_LOST, UNUSABLE = 1, 2
 """Exit codes: another replica leads; an argument cannot be used."""
@@ -41,6 +44,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         if options.role == "check":
             return asyncio.run(run_check(options))
+        if options.role == "wait":
+            return asyncio.run(run_wait(options))
         asyncio.run(run(options))
     except asyncio.CancelledError:
         _log.info("received SIGTERM while starting")
@@ -61,6 +66,21 @@ async def run_check(options: argparse.Namespace) -> int:
     return int(any(finding.level is Level.ERROR for finding in findings))
 
 
+async def run_wait(options: argparse.Namespace) -> int:
+    """Wait until Helm can create a site's policy. Return 1 if SIGTERM ends the wait."""
+    async with Client(await load_configuration(options.kubeconfig), "fedward-wait") as client:
+        try:
+            await _Start().retry(lambda: _require_kinds(client, "site"))
+        except asyncio.CancelledError:
+            return 1
+    return 0
+
+
+async def _require_kinds(client: Client, role: str) -> None:
+    for kind in _KINDS[role]:
+        await client.require(kind)
+
+
 async def run(options: argparse.Namespace) -> None:
     is_hub = options.role == "hub"
     site = None if is_hub else options.site
@@ -77,6 +97,8 @@ async def run(options: argparse.Namespace) -> None:
         metrics.add(manager.samples)
         start = _Start()
         resources.enter_context(probes.serve(options.metrics, metrics.registry, start.problem, manager.unhealthy))
+        # Kopf discovers kinds only once, and would never watch one that appears later.
+        await start.retry(lambda: _require_kinds(client, options.role))
         if is_hub:
             add_hub_controllers(options, manager, metrics)
             await handlers.run(handlers.hub, manager)
@@ -142,6 +164,8 @@ def _parser() -> argparse.ArgumentParser:
     check = roles.add_parser("check", help="diagnoses what is installed in a namespace, for helm test")
     check.add_argument("--namespace", required=True, help="where it is installed")
     check.add_argument("--kubeconfig", type=Path, help="for use outside a cluster")
+    wait = roles.add_parser("wait", help="waits until the API server offers a site's kinds, for helm install")
+    wait.add_argument("--kubeconfig", type=Path, help="for use outside a cluster")
     hub = roles.add_parser("hub", help="runs FederatedJobs at the coordinating centre")
     add = hub.add_argument
     add("--address", required=True, metavar="HOST:PORT", help="where sites reach the hub")

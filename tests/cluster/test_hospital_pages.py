@@ -6,7 +6,6 @@ import re
 import pytest
 import yaml
 from hack.federation.commands import fedward
-from hack.federation.helm import KIND_UNKNOWN
 from hack.federation.operators import GROUP, end_pod, install_crds, jobs, make, make_volume, names, site_jobs, the_pod
 from hack.kube.waiting import wait_until
 from tests.cluster.hospital import NAMESPACE, new_hospital, write_cohort
@@ -44,12 +43,6 @@ def prepare(hospital, *options):
     return invitation
 
 
-def or_upgrade(install):
-    """Continue an installation that was faster than the API server, as the page on troubleshooting says."""
-    upgrade = install.replace("helm install", "helm upgrade")
-    return f"{install} 2>errors || {{ cat errors; grep -qF '{KIND_UNKNOWN}' errors && {upgrade}; }}"
-
-
 @pytest.fixture(scope="module")
 def hub_with_crds(hub):
     install_crds(hub)
@@ -63,7 +56,7 @@ def north(hub_with_crds, tmp_path_factory):
         site = prepare(hospital, "--approval", "manual").site
         template, install, pods, _, doctor = commands(JOINING, "Install and check")
         assert "kind: SitePolicy" in hospital.run(template)
-        hospital.run(or_upgrade(install))
+        hospital.run(install)
         hospital.start_operator()
         assert "fedward-site-operator" in hospital.run(pods)
 
@@ -112,7 +105,7 @@ def test_a_site_joins_with_its_token_in_a_secret_instead_of_the_values(hub_with_
         (tmp_path / "north.yaml").write_text(yaml.safe_dump(invitation.values | replacement))
         template, install, *_ = commands(JOINING, "Install and check")
 
-        hospital.run(*commands(GITOPS, "Install with Argo CD or Flux"), or_upgrade(install))
+        hospital.run(*commands(GITOPS, "Install with Argo CD or Flux"), install)
 
         assert invitation.token not in hospital.run(template)
         hospital.start_operator()

@@ -6,9 +6,10 @@ import json
 import pytest
 import yaml
 from hack.federation.commands import run_kubectl
-from hack.federation.helm import CHARTS, KIND_UNKNOWN, VALUES, HelmError, run, tool
+from hack.federation.helm import CHARTS, VALUES, HelmError, run, tool
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
+from hack.kube.install_hook import offers_policies
 from hack.kube.waiting import wait_until
 from tests import releases
 
@@ -72,6 +73,7 @@ def plane(tmp_path_factory):
     plane = ControlPlane(binaries(), tmp_path_factory.mktemp("policies"))
     try:
         plane.start()
+        plane.start_install_hook()
         yield plane
     finally:
         plane.stop()
@@ -122,8 +124,8 @@ def test_an_upgrade_completes_an_installation_whose_kind_was_offered_too_late(si
     definition = {"metadata": {"name": "obstacles.fedward.io"}, "spec": spec}
     site.plane.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
     wait_until("the name is taken", lambda: "fedward.io/v1" in site.kubectl(["api-versions"]))
-    with pytest.raises(HelmError, match=KIND_UNKNOWN):
-        site.apply(STRICT)
+    with pytest.raises(HelmError, match="failed post-install"):
+        site.apply(STRICT, "--timeout=1s")
 
     site.kubectl(["delete", "crd", "obstacles.fedward.io"])
     wait_until("the kind is offered", lambda: "SitePolicy" in site.kubectl(["get", "--raw=/apis/fedward.io/v1alpha1"]))
@@ -136,7 +138,12 @@ def test_an_upgrade_completes_an_installation_whose_kind_was_offered_too_late(si
 @pytest.mark.parametrize("site", ["helm3"], indirect=True)
 def test_a_change_that_version_0_3_lost_is_reported_and_an_upgrade_applies_it(site, then):
     released = releases.unpacked(releases.VERSIONS["0.3.0"]) / "charts/fedward-site"
-    site.apply(LENIENT, chart=released)
+    # That chart's hook does not wait for the policy's kind, so the test takes Helm's last step.
+    site.apply(LENIENT, "--no-hooks", chart=released)
+    wait_until("the kind is offered", lambda: offers_policies(site.plane))
+    hooks = json.loads(site.run("status", "--output=json"))["hooks"]
+    (policy,) = (each["manifest"] for each in hooks if each["kind"] == "SitePolicy")
+    site.kubectl(["create", "--field-manager=helm", "-f", "-"], policy)
     site.apply(STRICT, chart=released)
     assert site.terms() == (5, None, ["*"])
     (difference,) = site.differences()

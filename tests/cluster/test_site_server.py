@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 from hack.federation.commands import run_kubectl
-from hack.federation.helm import KIND_UNKNOWN, MISSING, ROOT, VALUES, helm
+from hack.federation.helm import MISSING, ROOT, VALUES, helm
 from hack.federation.operators import end_pod, make_volume, the_pod
 from hack.kube.build import binaries
 from hack.kube.waiting import PATIENCE_S, wait_until
@@ -43,12 +43,8 @@ def install(plane, tmp_path):
         "k3s": f"""[ "$1" != kubectl ] || exec {kubectl} "${{@:2}}"
             [ "$3" != list ] || echo {EARLIER}
             echo "$@" >> {tmp_path}/ctr.log""",
-        # The first run ends without the policy, as on a busy API server. Simulated nodes have no logs.
-        "helm": f"""if mkdir {tmp_path}/outran 2>/dev/null; then
-              {real_helm} "$@" --no-hooks && echo '{KIND_UNKNOWN}' >&2
-              exit 1
-            fi
-            exec {real_helm} "${{@/--logs/--logs=false}}"\n""",
+        # Simulated nodes have no logs.
+        "helm": f'exec {real_helm} "${{@/--logs/--logs=false}}"',
         "systemctl": "exit 0",
         "nvidia-smi": 'echo "$GPUS"',
     }

@@ -1,6 +1,6 @@
 {{/* The pod of `helm test`, which reads status conditions in its namespace; takes root, name and resources. */}}
 {{- define "fedward.check" -}}
-{{- $check := dict "root" .root "component" "check" "name" .name "settings" (pick .root.Values.operator "nodeSelector" "tolerations") }}
+{{- $check := dict "root" .root "component" "check" "name" .name }}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
 apiVersion: v1
 kind: ServiceAccount
@@ -24,17 +24,24 @@ rules:
 {{- end }}
 ---
 # The pod stays after the test so that its log can be read. The next test replaces it.
+{{ include "fedward.checkPod" (dict "root" .root "name" .name "account" .name "arguments" (list "check" (print "--namespace=" .root.Release.Namespace)) "annotations" $hook "seconds" 300) }}
+{{- end }}
+
+{{/* Runs a command of the operator under the check's network policy; takes root, name, account, arguments, annotations and seconds. */}}
+{{- define "fedward.checkPod" -}}
+{{- $pod := dict "root" .root "component" "check" "name" .name "annotations" .annotations "labels" (dict "fedward.io/component" (first .arguments)) }}
+{{- $_ := set $pod "settings" (pick .root.Values.operator "nodeSelector" "tolerations") -}}
 apiVersion: v1
 kind: Pod
-metadata: {{- include "fedward.metadata" (merge (dict "annotations" $hook) $check) | nindent 2 }}
+metadata: {{- include "fedward.metadata" $pod | nindent 2 }}
 spec:
   restartPolicy: Never
-  activeDeadlineSeconds: 300
-  serviceAccountName: {{ .name }}
+  activeDeadlineSeconds: {{ .seconds }}
+  serviceAccountName: {{ .account }}
   automountServiceAccountToken: true
-  {{- include "fedward.componentPod" $check | nindent 2 }}
+  {{- include "fedward.componentPod" $pod | nindent 2 }}
   containers:
-    - name: check
+    - name: {{ first .arguments }}
       {{- include "fedward.container" (dict "root" .root "image" "operator" "resources" .root.Values.operator.resources) | nindent 6 }}
-      args: [check, --namespace={{ .root.Release.Namespace }}]
+      args: {{ toJson .arguments }}
 {{- end }}

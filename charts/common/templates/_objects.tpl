@@ -142,13 +142,36 @@ helm.sh/resource-policy: keep
 argocd.argoproj.io/sync-options: {{ join "," $options | quote }}
 {{- end }}
 
+{{/*
+Returns text if another release in this cluster provides an object that all releases share; takes root, apiVersion, kind
+and name. An older definition will not do, because the API server would drop the fields that it lacks.
+*/}}
+{{- define "fedward.isProvided" -}}
+{{- $found := lookup .apiVersion .kind "" .name }}
+{{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found }}
+{{- $namespace := dig "metadata" "annotations" "meta.helm.sh/release-namespace" "" $found }}
+{{- $isOwn := and (eq $release .root.Release.Name) (eq $namespace .root.Release.Namespace) }}
+{{- if and $release (not $isOwn) }}
+  {{- $version := dig "metadata" "labels" "app.kubernetes.io/version" "0.0.0" $found }}
+  {{- $chart := dig "metadata" "labels" "app.kubernetes.io/name" "fedward-site" $found }}
+  {{- $operator := lookup "apps/v1" "Deployment" $namespace (print $chart "-operator") }}
+  {{- if ge ((semver $version).Compare (semver .root.Chart.AppVersion)) 0 }}true
+  {{- else if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $operator) $release }}
+    {{- fail (printf "%s belongs to the release %s in the namespace %s, which has the older version %s; upgrade that release first" .name $release $namespace $version) }}
+  {{- end }}
+  {{- /* What an older release has left behind stays in the chart, so that --take-ownership can adopt it. */}}
+{{- end }}
+{{- end }}
+
 {{/* Custom resource definitions whose file name matches .files. They stay when the chart is uninstalled. */}}
 {{- define "fedward.crds" -}}
 {{- range $path, $_ := .root.Subcharts.common.Files.Glob .files }}
 {{- $crd := $.root.Subcharts.common.Files.Get $path | fromYaml }}
 {{- $metadata := dict "root" $.root "component" "crds" "name" $crd.metadata.name "cluster" true }}
 {{- $_ := set $metadata "annotations" (include "fedward.keep" $.root | fromYaml) }}
+{{- if not (include "fedward.isProvided" (dict "root" $.root "apiVersion" $crd.apiVersion "kind" $crd.kind "name" $crd.metadata.name)) }}
 ---
 {{ set $crd "metadata" (include "fedward.metadata" $metadata | fromYaml) | toYaml }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -16,6 +16,7 @@ import yaml
 from fedward_cli.cluster.kubectl import (
     ClusterError,
     ForbiddenError,
+    KindUnknownError,
     Kubectl,
     Object,
     apply,
@@ -32,6 +33,8 @@ from fedward_operator.naming import INVITATION, MEMBER, STANDBY
 from fedward_operator.site.tokens import read_token
 
 _TOKEN_SECRET = "kubernetes.io/service-account-token"  # noqa: S105 the type of a Secret
+_NEW_KIND_S = 30.0
+"""How long to wait for a new kind. A cluster with several API servers delays each by five seconds."""
 _TOKEN_CACHE_S = 11.0
 """An API server accepts a token for up to ten seconds after its account was deleted."""
 
@@ -107,7 +110,7 @@ def invite(
     if hub is None or ca is None:
         raise ClusterError(f"there is no hub in the namespace {namespace}: name its release's namespace with -n")
 
-    found = find(run, "federatedsite", site)
+    found = _find_site(site, run)
     spec = dict((found or {}).get("spec", {}))
     # `revoked` is not applied, so that a revocation at this moment stays.
     is_revoked = spec.pop("revoked", False)
@@ -141,6 +144,18 @@ def invite(
     address = data.get("address") or data["door"]  # its name in the first release
     warning = without_standby or shortened(token, lifetime)
     return Invitation(site, data["federation"], address, ca["data"]["ca.crt"], token, ends, is_manual, warning)
+
+
+def _find_site(site: str, run: Kubectl) -> Object | None:
+    """Read a FederatedSite. If the hub was installed just now, wait until the API server offers that kind."""
+    ends_at = time.monotonic() + _NEW_KIND_S
+    while True:
+        try:
+            return find(run, "federatedsite", site)
+        except KindUnknownError:
+            if time.monotonic() > ends_at:
+                raise
+        time.sleep(1)
 
 
 def _lifetime(expires: str) -> timedelta:

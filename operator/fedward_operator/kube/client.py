@@ -119,6 +119,20 @@ class Client:
         token = await self.configuration.get_api_key_with_prefix("BearerToken")
         return {"Authorization": token} if token else {}
 
+    async def require(self, kind: Kind) -> None:
+        """Check that clients can discover a custom kind. Every account has the right to ask.
+
+        Raises:
+            ApiError: The API server does not offer the kind, for example because its definition is new.
+        """
+        groups = await self._send("get", "GET", "/apis")
+        versions = {each["groupVersion"] for group in groups["groups"] for each in group["versions"]}
+        if kind.api_version in versions:
+            offered = await self._send("get", "GET", f"/apis/{kind.api_version}")
+            if any(each["name"] == kind.plural for each in offered["resources"]):
+                return
+        raise ApiError(404, "NotFound", f"the definition {kind.plural}.{kind.group} is missing or not yet established")
+
     async def get(self, kind: Kind, namespace: str | None, name: str) -> Object:
         return await self._send("get", "GET", kind.path(namespace, name))
 
