@@ -27,7 +27,8 @@ ingressProxy:
     port: null
     # Port on each node. Default: chosen by Kubernetes.
     nodePort: null
-    # The hospitals' addresses, as CIDRs. Other addresses cannot connect. Default: no restriction.
+    # The hospitals' addresses, as CIDRs. Other addresses cannot connect. By default, whoever reaches the load balancer
+    # also reaches this cluster's API server. To accept that without a warning, set [0.0.0.0/0].
     loadBalancerSourceRanges: []
     # Annotations for your load balancer. On AWS it is internal, so that hospitals cannot reach it, unless you set
     # service.beta.kubernetes.io/aws-load-balancer-scheme: internet-facing
@@ -141,5 +142,6 @@ tracking:
 # Labels and annotations for all objects of this chart and all pods, including those that the operator creates.
 # Sidecars of Istio and Linkerd are kept out by default: a job with a sidecar would not end, and connections are encrypted
 # without them. To have them, set sidecar.istio.io/inject: "true" or linkerd.io/inject: enabled.
+# Istio's ambient mode is turned off too, because the network policies block its port.
 commonLabels: {}
 commonAnnotations: {}

@@ -9,6 +9,7 @@ import re
 import textwrap
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
@@ -16,10 +17,10 @@ from pydantic import ValidationError
 
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_operator.conditions import find, holds
+from fedward_operator.conditions import find, holds, read_time
 from fedward_operator.kube import kinds
 from fedward_operator.kube.kinds import Kind
-from fedward_operator.naming import LABEL_SIDE, site_namespace
+from fedward_operator.naming import LABEL_COMPONENT, LABEL_SIDE, site_namespace
 from fedward_operator.site import isolation
 from fedward_operator.site.terms import Objection, risks
 
@@ -41,6 +42,8 @@ HUB_OPERATOR = "fedward-hub-operator"
 _BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure", "LabelsDoubtful", "UpdatesDoubtful")
 _ONLY_WARNINGS = ("Degraded", "OptOutsMatched", "LabelsDoubtful", "UpdatesDoubtful")
 _NEUTRAL = ("Completed", "Suspended", "Progressing")
+_PROVISIONING = timedelta(minutes=10)
+"""How long a cloud may take to give a new load balancer its address."""
 _PINNED_IMAGES = "fedward.io/pinned-images"
 """The charts set this annotation on an operator's Deployment."""
 
@@ -76,7 +79,9 @@ class ObjectProblem:
 
 
 def diagnose(objects: Sequence[Object]) -> list[ObjectProblem]:
-    findings = [finding for each in objects for finding in _check(each)]
+    findings: list[ObjectProblem] = []
+    for each in objects:
+        findings += _check_balancer(each) if each["kind"] == kinds.SERVICE.name else _check(each)
     policies = {each["metadata"]["namespace"] for each in objects if each["kind"] == "SitePolicy"}
     for each in objects:
         name, namespace = each["metadata"]["name"], each["metadata"].get("namespace")
@@ -121,7 +126,9 @@ def _missing_limits(operator: Object) -> Iterator[ObjectProblem]:
 
 
 def check_proxy(services: Sequence[Object], config: Object) -> Iterator[ObjectProblem]:
-    """Yield a warning if a load balancer leads to an ingress proxy that does not limit an address's connections."""
+    """Yield the problems of the ingress proxy's load balancer, and of the proxy's configuration behind it."""
+    for service in services:
+        yield from _check_balancer(service)
     is_balanced = any(service["spec"]["type"] == "LoadBalancer" for service in services)
     if is_balanced and "limit_conn " not in config["data"]["nginx.conf"]:
         message = (
@@ -129,6 +136,30 @@ def check_proxy(services: Sequence[Object], config: Object) -> Iterator[ObjectPr
             "ingressProxy.service.externalTrafficPolicy to Local, and ingressProxy.connectionsPerAddress above 0"
         )
         yield _warning_of_hub(reasons.CONNECTIONS_NOT_LIMITED, message)
+
+
+def _check_balancer(service: Object) -> Iterator[ObjectProblem]:
+    """Yield a problem if a Service is the ingress proxy's load balancer, and has no address or admits everyone."""
+    metadata, spec = service["metadata"], service["spec"]
+    if spec["type"] != "LoadBalancer" or (metadata.get("labels") or {}).get(LABEL_COMPONENT) != "ingress-proxy":
+        return
+    subject, command = f"service {metadata['name']}", "read docs/how-to/hub-admin.md#network"
+    if not (service.get("status", {}).get("loadBalancer", {}).get("ingress") or spec.get("externalIPs")):
+        created = read_time(metadata.get("creationTimestamp"))
+        is_new = created is not None and datetime.now(UTC) - created < _PROVISIONING
+        message = (
+            "the load balancer has no address for hospitals to connect to. A cloud takes a few minutes. If the cluster "
+            "has no load balancers, set the chart's ingressProxy.service.type to NodePort. If the port is taken, as "
+            "443 is by Traefik on k3s, change ingressProxy.port"
+        )
+        level = Level.WARNING if is_new else Level.ERROR
+        yield ObjectProblem(level, subject, reasons.LOAD_BALANCER_PENDING, message, command)
+    if not spec.get("loadBalancerSourceRanges"):
+        message = (
+            "whoever reaches the load balancer also reaches this cluster's API server; list the hospitals' addresses "
+            "in the chart's ingressProxy.service.loadBalancerSourceRanges, or 0.0.0.0/0 to accept this"
+        )
+        yield ObjectProblem(Level.WARNING, subject, reasons.API_SERVER_EXPOSED, message, command)
 
 
 def _warning_of_hub(reason: str, message: str) -> ObjectProblem:
@@ -241,7 +272,7 @@ async def check_namespace(configuration: Configuration, namespace: str) -> list[
 
     objects: list[Object] = []
     async with Client(configuration, "fedward-check") as client:
-        for kind in CHECKED:
+        for kind in (*CHECKED, kinds.SERVICE):
             try:
                 async for page, _ in client.pages(kind, namespace, {}):
                     objects += [{**each, "kind": kind.name} for each in page]

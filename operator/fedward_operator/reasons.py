@@ -123,6 +123,10 @@ DEADLINE_EXCEEDED = Reason.DEADLINE_EXCEEDED.value
 BACKOFF_LIMIT_EXCEEDED = Reason.BACKOFF_LIMIT_EXCEEDED.value
 POD_FAILURE_POLICY = "PodFailurePolicy"
 
+# The hub's load balancer
+LOAD_BALANCER_PENDING = "LoadBalancerPending"
+API_SERVER_EXPOSED = "ApiServerExposed"
+
 # The hub lacks a limit
 ALL_NAMESPACES = "AllNamespaces"
 ISOLATION_NOT_VERIFIED = "IsolationNotVerified"

@@ -23,7 +23,8 @@ _COMMON: Options = (
     ("grpc.max_send_message_length", 4 << 20),
     # A job token (4 KiB at most, in base64) beside the usual headers.
     ("grpc.max_metadata_size", 16 << 10),
-    # A ping follows 5 s without data; the connection ends after 3 s without a response. The documented limit is 10 s.
+    # A ping follows 5 s without data; the connection ends if TCP gets no acknowledgement within 3 s. Behind a proxy
+    # that still acknowledges, gRPC waits a minute for the answer. Heartbeats therefore have a timer of their own.
     ("grpc.keepalive_time_ms", 5_000),
     ("grpc.keepalive_timeout_ms", 3_000),
     ("grpc.keepalive_permit_without_calls", 1),

@@ -48,6 +48,7 @@ def custom_metadata(manifest):
         "fedward.io",
         "prometheus.io",
         "sidecar.istio.io",
+        "istio.io",
         "linkerd.io",
         "argocd.argoproj.io",
     )

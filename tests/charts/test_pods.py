@@ -53,6 +53,15 @@ def test_a_selector_matches_only_the_pods_of_its_object(part: str, case: str) ->
 
 
 @pytest.mark.parametrize("part", CHARTS)
+def test_a_service_selects_the_label_that_network_policies_name_as_eks_requires(part: str) -> None:
+    manifests = render(part)
+    for name, service in of_kind(manifests, "Service").items():
+        assert service["spec"]["selector"]["fedward.io/component"] == name.removeprefix("fedward-")
+        immutable = of_kind(manifests, "Deployment")[name]["spec"]["selector"]["matchLabels"]
+        assert "fedward.io/component" not in immutable, "an upgrade would fail"
+
+
+@pytest.mark.parametrize("part", CHARTS)
 def test_common_labels_cannot_give_a_pod_the_network_access_of_another(part: str) -> None:
     own = {"app.kubernetes.io/name": "mine", "fedward.io/component": "trainer", "team": "research"}
 
@@ -74,6 +83,7 @@ def test_the_operators_pods_have_the_charts_settings_for_pods(part: str) -> None
     for name, pod in jobs.all_pods(part, values).items():
         labels, annotations, spec = pod["metadata"]["labels"], pod["metadata"]["annotations"], pod["spec"]
         assert (labels["team"], labels["sidecar.istio.io/inject"]) == ("research", "false"), name
+        assert labels["istio.io/dataplane-mode"] == "none"
         assert annotations["linkerd.io/inject"] == "disabled"
         assert spec["imagePullSecrets"] == [{"name": "mirror"}]
         assert spec["securityContext"]["fsGroup"] == 65532, "volumes would not be writable"

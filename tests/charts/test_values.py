@@ -86,7 +86,7 @@ def test_without_a_cluster_a_chart_is_rendered_the_same_whatever_kinds_exist(par
     ],
 )
 def test_the_notes_warn_of_a_policy_without_approval_or_min_cases(general, own, warnings):
-    values = json.dumps({"policy": {"datasets": [{"name": "liver", **own}], **general}})
+    values = json.dumps({"imageRegistry": "ours", "policy": {"datasets": [{"name": "liver", **own}], **general}})
     command = ("install", "site", CHARTS["site"], "--dry-run=client", "--values", VALUES / "site/defaults.yaml")
     notes = run(*command, "--values", "-", given=values).partition("NOTES:")[2]
     assert notes.count("Warning: ") == warnings
@@ -104,3 +104,18 @@ def test_a_misspelt_field_of_the_policy_is_refused_instead_of_dropped(policy, fi
     with pytest.raises(HelmError) as refused:
         render("site", values={"policy": policy})
     assert f"{field}: a policy has no such field" in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("part", "values", "named"),
+    [
+        ("hub", "imageRegistry=ours", ["loadBalancerSourceRanges"]),
+        ("hub", "ingressProxy.service.loadBalancerSourceRanges={192.0.2.0/24}", ["imageRegistry"]),
+        ("hub", "imageRegistry=ours,ingressProxy.service.type=ClusterIP", []),
+        ("site", "imageRegistry=", ["imageRegistry"]),
+    ],
+)
+def test_the_notes_warn_of_an_open_load_balancer_and_of_a_missing_registry(part, values, named):
+    command = ("install", part, CHARTS[part], "--dry-run=client", "--values", VALUES / part / "defaults.yaml")
+    notes = run(*command, "--set", values).partition("NOTES:")[2]
+    assert [value for value in ("loadBalancerSourceRanges", "imageRegistry") if value in notes] == named

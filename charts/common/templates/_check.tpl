@@ -13,6 +13,7 @@ metadata: {{- include "fedward.metadata" $check | nindent 2 }}
 rules:
   - {apiGroups: [apps], resources: [deployments], verbs: [list]}
   - {apiGroups: [fedward.io], resources: [{{ .resources }}], verbs: [list]}
+  - {apiGroups: [""], resources: [services], verbs: [list]}
 ---
 {{ include "fedward.roleBinding" $check }}
 {{- if .root.Values.networkPolicy.enabled }}

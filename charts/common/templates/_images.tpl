@@ -59,3 +59,18 @@ annotations:
   fedward.io/pinned-images: {{ quote . }}
   {{- end }}
 {{- end }}
+
+{{/* For NOTES.txt; takes the chart's context. */}}
+{{- define "fedward.registry.warning" -}}
+{{- $unqualified := list }}
+{{- range omit .Values.images "door" | keys | sortAlpha }}
+  {{- $repository := include "fedward.repository" (dict "root" $ "image" .) }}
+  {{- if not (contains "/" $repository) }}{{ $unqualified = append $unqualified $repository }}{{ end }}
+{{- end }}
+{{- with $unqualified }}
+
+Warning: imageRegistry is empty, so nodes will ask Docker Hub for these images, which it does not have:
+  {{ join ", " . }}
+Set imageRegistry to the registry that you pushed them to. See docs/how-to/images.md.
+{{- end }}
+{{- end }}

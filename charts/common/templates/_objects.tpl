@@ -16,6 +16,12 @@ app.kubernetes.io/instance: {{ .root.Release.Name }}
 app.kubernetes.io/component: {{ include "fedward.deprecated.component" . | default .component }}
 {{- end }}
 
+{{/* On EKS, a network policy allows a Service's address only if the Service selects the label that the policy names. */}}
+{{- define "fedward.serviceSelector" -}}
+{{ include "fedward.selector" . }}
+fedward.io/component: {{ .component }}
+{{- end }}
+
 {{- define "fedward.metadata" -}}
 name: {{ .name }}
 {{- if not .cluster }}
@@ -25,11 +31,11 @@ namespace: {{ .namespace | default .root.Release.Namespace }}
 {{- end }}
 
 {{/*
-Labels and annotations of all objects and pods; takes the chart's context. The defaults keep sidecars out. They are not in
+Labels and annotations of all objects and pods; takes the chart's context. The defaults keep meshes out. They are not in
 values.yaml, where --reuse-values would lose them after an upgrade from an older chart.
 */}}
 {{- define "fedward.commonMetadata" -}}
-labels: {{- merge (dict) (.Values.commonLabels | default dict) (dict "sidecar.istio.io/inject" "false") | toYaml | nindent 2 }}
+labels: {{- merge (dict) (.Values.commonLabels | default dict) (dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none") | toYaml | nindent 2 }}
 annotations: {{- merge (dict) (.Values.commonAnnotations | default dict) (dict "linkerd.io/inject" "disabled") | toYaml | nindent 2 }}
 {{- end }}
 

@@ -71,7 +71,7 @@ spec:
   {{- with .Values.ingressProxy.service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
   {{- end }}
-  selector: {{- include "fedward.selector" $proxy | nindent 4 }}
+  selector: {{- include "fedward.serviceSelector" $proxy | nindent 4 }}
   ports:
     - name: tls
       port: {{ include "fedward.servicePort" . }}

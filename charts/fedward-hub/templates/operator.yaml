@@ -70,7 +70,7 @@ apiVersion: v1
 kind: Service
 metadata: {{- include "fedward.metadata" $operator | nindent 2 }}
 spec:
-  selector: {{- include "fedward.selector" $operator | nindent 4 }}
+  selector: {{- include "fedward.serviceSelector" $operator | nindent 4 }}
   ports:
     - {name: metrics, port: 9090, targetPort: metrics}
 ---

@@ -60,7 +60,7 @@ apiVersion: v1
 kind: Service
 metadata: {{- include "fedward.metadata" $gateway | nindent 2 }}
 spec:
-  selector: {{- include "fedward.selector" $gateway | nindent 4 }}
+  selector: {{- include "fedward.serviceSelector" $gateway | nindent 4 }}
   ports:
     - {name: grpc, port: 8443, targetPort: grpc, appProtocol: grpc}
     - {name: metrics, port: 9090, targetPort: metrics}

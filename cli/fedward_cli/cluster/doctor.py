@@ -81,7 +81,7 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
     try:
         findings += _examine_proxies(objects, run)
     except ForbiddenError as error:
-        unreadable.append(f"whether the hub's proxy limits connections; that takes the right to {error.right}")
+        unreadable.append(f"who can reach the hub's proxy; that takes the right to {error.right}")
     outdated, unlisted = _examine_rights(objects, run) if namespace is None else ([], [])
     findings += outdated
     unreadable += unlisted

@@ -15,13 +15,13 @@ _OTHER_ENDINGS = (".dcm", ".img", ".npy", ".npz", ".h5", ".zip")
 
 
 def walk(root: Path) -> tuple[list[Path], int]:
-    """List a folder's files at any depth, sorted, without hidden ones.
+    """List a folder's files at any depth, sorted, without hidden ones and a file system's `lost+found`.
 
     Links to folders are followed; each folder is visited once, so a link back up does no harm.
 
     Returns:
-        The files, and the number of sub-folders that cannot be opened: `lost+found`, for instance, or a link to a
-        folder outside the mounted volume.
+        The files, and the number of sub-folders that cannot be opened, such as a link to a folder outside
+        the mounted volume.
 
     Raises:
         RefusedError: DATASET_EMPTY, or DATASET_UNREADABLE if the folder itself cannot be opened.
@@ -45,7 +45,7 @@ def walk(root: Path) -> tuple[list[Path], int]:
             folders.clear()
             continue
         visited.add((status.st_dev, status.st_ino))
-        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        folders[:] = sorted(name for name in folders if not name.startswith(".") and name != "lost+found")
         files += [Path(folder, name) for name in sorted(names) if not name.startswith(".")]
     # A broken link to an image is a file of its case that cannot be read; any other may have been a folder.
     lost = {path for path in files if not ending_of(path.name) and not os.access(path, os.F_OK)}

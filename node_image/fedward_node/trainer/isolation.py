@@ -23,7 +23,10 @@ def check_isolation() -> None:
     """
     if addresses := os.environ.get("FEDWARD_POD_IPS"):  # operators before 0.5 do not set it
         check_address_families(addresses.split(","))
-    wait_for_isolation(os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"]))
+    # Some clusters put a name into KUBERNETES_SERVICE_HOST, and the pod has no DNS.
+    host = os.environ.get("KUBERNETES_PORT_443_TCP_ADDR") or os.environ["KUBERNETES_SERVICE_HOST"]
+    port = os.environ.get("KUBERNETES_PORT_443_TCP_PORT") or os.environ["KUBERNETES_SERVICE_PORT"]
+    wait_for_isolation(host, int(port))
 
 
 def check_address_families(addresses: Sequence[str]) -> None:
@@ -49,12 +52,18 @@ def wait_for_isolation(host: str, port: int, seconds: float = 30) -> None:
     """Wait until network policies block an address; some network plugins apply them only after a pod has started.
 
     Raises:
-        RefusedError: the address is still reachable.
+        RefusedError: the address is still reachable, or is a name that cannot be looked up.
     """
     ends_at = time.monotonic() + seconds
     while True:
         try:
             socket.create_connection((host, port), timeout=1).close()
+        except socket.gaierror as error:
+            detail = (
+                f"the isolation cannot be tested, because the API server's name {host} cannot be looked up; "
+                "the pod needs its address in KUBERNETES_PORT_443_TCP_ADDR, which the kubelet normally sets"
+            )
+            raise RefusedError(Reason.NETWORK_OPEN, detail) from error
         except OSError:
             return
         if time.monotonic() > ends_at:

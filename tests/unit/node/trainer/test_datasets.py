@@ -147,12 +147,13 @@ def test_a_folder_that_cannot_be_opened_is_skipped_and_counted(tmp_path, monkeyp
     import os
 
     folders.brats(tmp_path, 4)
-    (tmp_path / "lost+found").mkdir()
+    (tmp_path / "lost+found").mkdir()  # every ext4 disk has one, so it does not count
+    (tmp_path / "P8").mkdir()
     (tmp_path / "P9").symlink_to("/archive/P9")
     scan = os.scandir
 
     def guarded(path):
-        if Path(path).name == "lost+found":
+        if Path(path).name in ("lost+found", "P8"):
             raise PermissionError(13, "Permission denied", str(path))
         return scan(path)
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from fedward_node.trainer.isolation import check_isolation
 from fedward_node.trainer.main import wait_for_isolation
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -20,6 +21,23 @@ def test_a_pod_that_reaches_a_blocked_address_is_refused():
             wait_for_isolation(*address, seconds=0)
     assert refused.value.reason is Reason.NETWORK_OPEN
     wait_for_isolation(*address, seconds=0)
+
+
+def test_a_failed_lookup_is_no_proof_of_isolation_and_the_services_address_needs_none(monkeypatch):
+    def blocked(address, timeout):
+        raise TimeoutError if address == ("192.0.2.1", 443) else socket.gaierror
+
+    monkeypatch.setattr(socket, "create_connection", blocked)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "api.example.org")
+    monkeypatch.setenv("KUBERNETES_SERVICE_PORT", "6443")
+    monkeypatch.delenv("KUBERNETES_PORT_443_TCP_ADDR", raising=False)
+    with pytest.raises(RefusedError) as refused:
+        check_isolation()
+    assert refused.value.reason is Reason.NETWORK_OPEN
+
+    monkeypatch.setenv("KUBERNETES_PORT_443_TCP_ADDR", "192.0.2.1")
+    monkeypatch.setenv("KUBERNETES_PORT_443_TCP_PORT", "443")
+    check_isolation()
 
 
 LINK = "ip link set lo up; ip link add eth0 up type veth peer name node; ip link set node up"
@@ -45,7 +63,11 @@ def test_a_default_route_of_a_family_that_kubernetes_does_not_list_is_refused(ro
     if not shutil.which("unshare") or subprocess.run([*shell, LINK], capture_output=True).returncode:
         pytest.skip("needs ip and user namespaces, to create IPv6 routes")
     check = [sys.executable, "-c", "from fedward_node.trainer.isolation import check_isolation; check_isolation()"]
-    pod = {"FEDWARD_POD_IPS": addresses, "KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": "443"}
+    pod = {
+        "FEDWARD_POD_IPS": addresses,
+        "KUBERNETES_PORT_443_TCP_ADDR": "127.0.0.1",
+        "KUBERNETES_PORT_443_TCP_PORT": "443",
+    }
     command = [*shell, f'{LINK}; {routes}; exec "$@"', "sh", *check]
     done = subprocess.run(command, env=os.environ | pod, capture_output=True, text=True)
     assert done.returncode == (1 if remedy else 0), done.stderr
