@@ -106,7 +106,7 @@ class ControlPlane:
         self._connections.clear()
         self._running.pop("kube-apiserver").stop()
 
-    def start_controllers(self) -> None:
+    def start_controllers(self, *more: str) -> None:
         """Start the controller manager: garbage collection, Jobs, namespaces' ends, signing."""
         key = self.authority.service_account_key
         ca = self.authority.ca
@@ -116,6 +116,7 @@ class ControlPlane:
             *(f"--cluster-signing-cert-file={ca}", f"--cluster-signing-key-file={self.authority.ca_key}"),
             # One cluster stands for many hospitals.
             *("--secure-port=0", "--kube-api-qps=1000", "--kube-api-burst=1000"),
+            *more,
         )
 
     def start_install_hook(self) -> None:

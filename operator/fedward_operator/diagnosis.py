@@ -245,10 +245,10 @@ def _bad(conditions: Sequence[Object]) -> list[Object]:
     for each in conditions:
         if each["type"] in _NEUTRAL:
             continue
-        if each["status"] == str(each["type"] in _BAD_IF_TRUE) or (each["type"], each["status"]) == (
-            "Admitted",
-            "Unknown",
-        ):
+        is_waiting = each["status"] == "Unknown" and (
+            each["type"] == "Admitted" or each.get("reason") == reasons.WAITING
+        )
+        if is_waiting or each["status"] == str(each["type"] in _BAD_IF_TRUE):
             bad.append(each)
     # A job that failed or was not admitted does not run either: one reason is enough.
     for decisive in ("Failed", "Admitted"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
@@ -163,6 +164,7 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
         yield "authority_not_before_timestamp_seconds", (), authority.current.begins.timestamp()
     # An earlier attempt's Job may still be terminating.
     aggregators = {each.owner: each for each in sorted(caches.aggregators.values(), key=lambda each: each.attempt)}
+    lost = collections.Counter(pod.controller for pod in caches.pods.values() if pod.lost_with_node)
     nsites = 0
     results = Results(caches)
     # The most recently changed jobs are last in the cache.
@@ -171,7 +173,7 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
         yield from _job_samples(view.key, job)
         yield from results.samples(view, job)
         if (aggregator := aggregators.get(view.uid)) is not None:
-            yield "job_aggregator_failures", view.key, aggregator.failures
+            yield "job_aggregator_failures", view.key, max(aggregator.failures - lost[aggregator.uid], 0)
         found = job["status"].get("conditions") or ()
         if conditions.find_outcome(found) is not None:
             continue

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -11,6 +11,7 @@ from fedward_operator import reasons
 from fedward_operator.naming import (
     LABEL_ATTEMPT,
     LABEL_BASIS,
+    LABEL_COMPONENT,
     LABEL_JOB,
     LABEL_NAMESPACE,
     LABEL_RESTARTS,
@@ -18,9 +19,13 @@ from fedward_operator.naming import (
     LABEL_UID,
     TRAINER_DIGEST,
 )
+from fedward_operator.waiting import NOT_ATTACHED, Cause, PodEvent, cause_of, explain, scheduling_causes, volume_cause
 from fedward_protocol.reasons import Reason, describe
 
 _OVERDUE = timedelta(seconds=30)
+_REPLACE_AFTER = timedelta(minutes=1)
+_STOPPED = 143
+"""The exit code after SIGTERM."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +49,7 @@ class PodView:
         exhausted_node: whether the kubelet evicted the pod for lack of memory or disk.
         lost_with_node: whether its Job counts the pod as failed only because its node restarted or did not admit it.
         gone_by: when the grace period of its deletion ends.
+        has_mounted: whether its status shows that its volumes were mounted.
     """
 
     name: str
@@ -62,6 +68,7 @@ class PodView:
     gone_by: str | None = None
     node: str = ""
     labels: Mapping[str, str] = field(default_factory=dict, compare=False)
+    has_mounted: bool = False
 
     @property
     def ended(self) -> bool:
@@ -92,6 +99,8 @@ class JobView:
         failures: failed pods, without disrupted ones.
         restarts: the number of Jobs in this attempt that ended by asking to be restarted in a new pod.
         suspended: whether Kueue or an administrator has suspended the Job.
+        claims: the names of the volume claims of its pod.
+        has_init_containers: whether its pod has any.
     """
 
     namespace: str
@@ -111,6 +120,8 @@ class JobView:
     failures: int = 0
     restarts: int = 0
     suspended: bool = False
+    claims: tuple[str, ...] = ()
+    has_init_containers: bool = False
 
     @property
     def ended(self) -> bool:
@@ -138,14 +149,45 @@ def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
         phase=status.get("phase", "Pending"),
         ready=any(each["type"] == "Ready" and each["status"] == "True" for each in status.get("conditions") or ()),
         deleting="deletionTimestamp" in metadata,
-        problem=_pod_problem(metadata["name"], status, is_private=is_private),
+        problem=_pod_problem(metadata["name"], labels.get(LABEL_COMPONENT, ""), status, is_private=is_private),
         controller=controller_of(metadata),
         exhausted_node=status.get("reason") == reasons.EVICTED and not _was_rejected(status),
-        lost_with_node=_is_lost_with_node(status),
+        lost_with_node=_is_lost_with_node(status, is_deleted="deletionTimestamp" in metadata),
         node=(item.get("spec") or {}).get("nodeName", ""),
         gone_by=metadata.get("deletionTimestamp"),
         labels=labels,
+        has_mounted=_has_mounted(status),
     )
+
+
+def _container_states(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    return [each.get("state") or {} for each in containers]
+
+
+def _has_mounted(status: Mapping[str, Any]) -> bool:
+    true = {each["type"] for each in status.get("conditions") or () if each["status"] == "True"}
+    has_started = any("running" in state or "terminated" in state for state in _container_states(status))
+    return has_started or "PodReadyToStartContainers" in true
+
+
+def with_events(pod: PodView, events: Sequence[PodEvent], reported: str = "") -> PodView:
+    """Add a problem with a pod's volumes, which Kubernetes reports only in Events.
+
+    `reported` is the message in the status of the pod's owner. It stands in for the Event about a volume that is
+    attached elsewhere, which is written only once and expires after an hour.
+    """
+    if pod.problem is not None or pod.phase != "Pending" or pod.has_mounted or pod.deleting:
+        return pod
+    _, _, earlier = reported.partition(f" {pod.name}: ")
+    if earlier and cause_of(reported) is Cause.ATTACHED_ELSEWHERE:
+        events = [PodEvent(("", pod.name), NOT_ATTACHED, earlier), *events]
+    found = volume_cause(events)
+    if found is None:
+        return pod
+    cause, details = found
+    message = explain([cause], pod.labels.get(LABEL_COMPONENT, ""), f"{pod.name}: {details}")
+    return replace(pod, problem=Problem(cause.reason, message))
 
 
 def _was_rejected(status: Mapping[str, Any]) -> bool:
@@ -155,13 +197,28 @@ def _was_rejected(status: Mapping[str, Any]) -> bool:
     )
 
 
-def _is_lost_with_node(status: Mapping[str, Any]) -> bool:
+def _is_lost_with_node(status: Mapping[str, Any], *, is_deleted: bool) -> bool:
     true = {each["type"] for each in status.get("conditions") or () if each["status"] == "True"}
     if status.get("phase") != "Failed" or "DisruptionTarget" in true:
         return False
-    ends = [(each.get("state") or {}).get("terminated") or {} for each in status.get("containerStatuses") or ()]
+    ends = [state.get("terminated") or {} for state in _container_states(status)]
     has_vanished = any(end.get("reason") in ("Unknown", "ContainerStatusUnknown") for end in ends)
-    return _was_rejected(status) or (has_vanished and status.get("reason") != reasons.EVICTED)
+    # Unless the kubelet is set up for a graceful shutdown, the operating system stops the containers without it.
+    was_shut_down = not is_deleted and bool(ends) and ends[-1].get("exitCode") == _STOPPED
+    return _was_rejected(status) or ((has_vanished or was_shut_down) and status.get("reason") != reasons.EVICTED)
+
+
+def replacement_in_s(job: JobView, pods: Sequence[PodView], backoff_limit: int, now: datetime) -> float | None:
+    """Return the seconds until a Job is replaced whose retries were used up by restarts of its node.
+
+    That happens at most once a minute. The result is None if the Job has not failed, or would have failed anyway.
+    """
+    lost = sum(pod.lost_with_node for pod in pods if pod.controller == job.uid)
+    is_exhausted = job.failed is not None and job.failed[0] == reasons.BACKOFF_LIMIT_EXCEEDED
+    if not (is_exhausted and lost) or job.restarts + job.failures - lost > backoff_limit:
+        return None
+    created = datetime.fromisoformat(job.created) if job.created else now
+    return (created + _REPLACE_AFTER - now).total_seconds()
 
 
 def view_job(item: Mapping[str, Any]) -> JobView:
@@ -169,6 +226,8 @@ def view_job(item: Mapping[str, Any]) -> JobView:
     labels = metadata.get("labels") or {}
     true = {each["type"]: each for each in status.get("conditions") or () if each["status"] == "True"}
     failed, end = true.get("Failed") or true.get("FailureTarget"), true.get("Complete") or true.get("Failed")
+    pod = ((item.get("spec") or {}).get("template") or {}).get("spec") or {}
+    claims = (volume.get("persistentVolumeClaim") for volume in pod.get("volumes") or ())
     return JobView(
         namespace=metadata["namespace"],
         name=metadata["name"],
@@ -183,15 +242,16 @@ def view_job(item: Mapping[str, Any]) -> JobView:
         controller=controller_of(metadata),
         created=metadata.get("creationTimestamp", ""),
         ended_at=end.get("lastTransitionTime") if end else None,
-        gpus=_gpus(item),
+        gpus=_gpus(pod),
         failures=status.get("failed", 0),
         restarts=_number(labels.get(LABEL_RESTARTS)),
         suspended=(item.get("spec") or {}).get("suspend", False),
+        claims=tuple(claim["claimName"] for claim in claims if claim),
+        has_init_containers=bool(pod.get("initContainers")),
     )
 
 
-def _gpus(job: Mapping[str, Any]) -> int:
-    pod = ((job.get("spec") or {}).get("template") or {}).get("spec") or {}
+def _gpus(pod: Mapping[str, Any]) -> int:
     limits = [(each.get("resources") or {}).get("limits") or {} for each in pod.get("containers") or ()]
     # Only extended resources have a slash in their name.
     return sum(int(count) for limit in limits for name, count in limit.items() if "/" in name)
@@ -237,7 +297,6 @@ _WAITING = {
 }
 _ADMISSION = ("PodSecurity", "admission webhook", "ValidatingAdmissionPolicy", "security context constraint")
 _LIMITS = ("exceeded quota", "failed quota", " usage per ", " ratio per ", " limit of ")  # ResourceQuota and LimitRange
-_VOLUMES = ("persistentvolumeclaim", "persistent volume", "volume node affinity")
 
 
 def diagnose(pods: Sequence[PodView], not_created: str | None) -> Problem | None:
@@ -273,7 +332,7 @@ def explain_refusal(message: str) -> Problem:
     return Problem(reasons.NOT_CREATED, message)
 
 
-def _pod_problem(name: str, status: Mapping[str, Any], *, is_private: bool) -> Problem | None:
+def _pod_problem(name: str, component: str, status: Mapping[str, Any], *, is_private: bool) -> Problem | None:
     phase, reason, message = status.get("phase", "Pending"), status.get("reason"), status.get("message")
     conditions = {each["type"]: each for each in status.get("conditions") or ()}
     scheduled, disruption = conditions.get("PodScheduled", {}), conditions.get("DisruptionTarget", {})
@@ -286,9 +345,10 @@ def _pod_problem(name: str, status: Mapping[str, Any], *, is_private: bool) -> P
     if disruption.get("status") == "True":
         return Problem(reasons.EVICTED, f"{name}: {disruption.get('message') or disruption.get('reason')}")
     if phase == "Pending" and scheduled.get("reason") == reasons.UNSCHEDULABLE:
-        return _unschedulable(name, scheduled.get("message", ""))
-    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
-    states = [each.get("state") or {} for each in containers]
+        details = scheduled.get("message", "")
+        causes = scheduling_causes(details)
+        return Problem(causes[0].reason, explain(causes, component, f"{name}: {details}"))
+    states = _container_states(status)
     for ended in (state["terminated"] for state in states if "terminated" in state):
         if ended.get("exitCode"):
             return _termination_problem(name, ended, is_private=is_private)
@@ -296,15 +356,6 @@ def _pod_problem(name: str, status: Mapping[str, Any], *, is_private: bool) -> P
         if waiting.get("reason") in _WAITING:
             return Problem(_WAITING[waiting["reason"]], f"{name}: {waiting.get('message') or waiting['reason']}")
     return Problem(reasons.POD_FAILED, message or reason or f"{name} failed") if phase == "Failed" else None
-
-
-def _unschedulable(name: str, message: str) -> Problem:
-    if any(words in message.lower() for words in _VOLUMES):
-        return Problem(reasons.VOLUME_PENDING, f"{name}: {message}")
-    if any("/" in part.partition(" ")[0] for part in message.split("Insufficient ")[1:]):
-        # A resource with a domain comes from a device plugin, and our pods request only GPUs from those.
-        return Problem(reasons.GPU_UNSCHEDULABLE, f"{name}: {message}")
-    return Problem(reasons.UNSCHEDULABLE, f"{name}: {message}")
 
 
 def _termination_problem(name: str, ended: Mapping[str, Any], *, is_private: bool) -> Problem:

@@ -61,7 +61,7 @@ def node_without_kubelet(plane):
 
 
 def test_a_trainer_is_replaced_once_it_is_disconnected_and_one_with_a_volume_by_the_named_command(federation, service):
-    north, hospital = federation.invite("north", POLICY), federation.hospital
+    north, hospital = federation.invite("north", POLICY | {"gpus": {"count": 1}}), federation.hospital
     federation.variables = service.environment
     federation.start_hub()
     federation.start_site(north)

@@ -83,7 +83,7 @@ def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation,
     plane, kubectl = federation.hospital, kubectl_of(federation.hospital)
     kubectl(["label", "namespace", installed, "pod-security.kubernetes.io/enforce=restricted"])
     assert "set policy.gpus" in fedward(plane, "doctor", "site", "--gpu", "-n", installed).stderr
-    policy = POLICY | {"gpus": {"tolerations": [{"key": "nvidia.com/gpu", "operator": "Exists"}]}}
+    policy = POLICY | {"gpus": {}, "nodeSelector": {"type": "kwok"}, "limits": {"memory": "12Gi"}}
     make(plane, f"{GROUP}/namespaces/{installed}/sitepolicies", resource("SitePolicy", "policy", installed, policy))
     card = {"card": "Tesla T4", "memoryGiB": 14.6, "precision": "float16"}
     log = "a warning\n" + json.dumps({"usable": True, "driver": "580.65", "gpus": [card]})
@@ -100,6 +100,8 @@ def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation,
         assert checking.result()
     (container,) = pod["spec"]["containers"]
     assert (container["args"], container["resources"]["limits"]["nvidia.com/gpu"]) == (["gpu"], "1")
+    assert (pod["spec"]["nodeSelector"], container["resources"]["requests"]["memory"]) == ({"type": "kwok"}, "12Gi")
+    assert "nvidia.com/gpu" in [each["key"] for each in pod["spec"]["tolerations"]]
     assert {"card:      Tesla T4, 14.6 GiB", "precision: float16", "driver:    580.65"} <= set(lines)
     assert pod["metadata"]["name"] not in names(plane, f"/api/v1/namespaces/{installed}/pods")
 

@@ -206,3 +206,19 @@ tests:
   - expr: count by (alertname) (ALERTS{alertstate="firing"})
     eval_time: 40m
     exp_samples: [{value: 1, labels: '{alertname="FedwardHubOperatorMissing"}'}]
+
+- name: pods that wait
+  interval: 1m
+  input_series:
+  - {series: 'fedward_operator_build_info{instance="hub",role="hub"}', values: 1x30}
+  - {series: 'fedward_operator_job_state{job_name="a",state="VolumeNotAttached"}', values: _x10 1x20}
+  - {series: 'fedward_operator_job_site_state{job_name="b",site="north",state="InsufficientMemory"}', values: _x10 1x20}
+  # The pool of south adds a node in time.
+  - {series: 'fedward_operator_job_site_state{job_name="b",site="south",state="GpuUnschedulable"}', values: _x10 1x12 stale}
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 22m}
+  - expr: count by (alertname, site, state) (ALERTS{alertstate="firing"})
+    eval_time: 30m
+    exp_samples:
+    - {value: 1, labels: '{alertname="FedwardPodWaiting",state="VolumeNotAttached"}'}
+    - {value: 1, labels: '{alertname="FedwardPodWaiting",site="north",state="InsufficientMemory"}'}

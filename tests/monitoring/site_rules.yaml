@@ -14,6 +14,7 @@ tests:
   - {series: 'fedward_operator_queue_age_seconds{instance="north",kind="Mirror"}', values: 0x9 400x50}
   - {series: 'fedward_operator_queue_age_seconds{instance="north",kind="SiteJob"}', values: 0x9 400x50}
   - {series: 'fedward_operator_site_job_state{job_name="a",state="NodeUnreachable"}', values: _x10 1x50}
+  - {series: 'fedward_operator_site_job_state{job_name="b",state="VolumeNotMounted"}', values: _x10 1x50}
   # In minute 10 the certificate has seven days left.
   - {series: 'fedward_operator_membership_not_after_timestamp_seconds{instance="north"}', values: 605399x60}
   promql_expr_test:
@@ -24,6 +25,7 @@ tests:
     - {value: 1, labels: '{alertname="FedwardHubUnreachable"}'}
     - {value: 1, labels: '{alertname="FedwardPolicyNotReady"}'}
     - {value: 1, labels: '{alertname="FedwardTrainerNodeUnreachable"}'}
+    - {value: 1, labels: '{alertname="FedwardTrainerWaiting"}'}
     - {value: 1, labels: '{alertname="FedwardSiteOperatorStuck",kind="SiteJob"}'}
     - {value: 1, labels: '{alertname="FedwardSiteCertificateExpiring"}'}
 

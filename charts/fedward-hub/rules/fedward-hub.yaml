@@ -107,6 +107,20 @@ groups:
       description: Start the node, or make sure that it is off and run kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute. kubectl describe fjob names the node.
       runbook_url: docs/reference/alerts.md#fedwardaggregatornodeunreachable
 
+  - alert: FedwardPodWaiting
+    # A pool that scales from zero may take 15 minutes.
+    expr: |-
+      max by (job_namespace, job_name, site, state) (
+        fedward_operator_job_state{state=~"Unschedulable|GpuUnschedulable|InsufficientCpu|InsufficientMemory|TaintNotTolerated|NodeUnavailable|VolumePending|VolumeNotAttached|VolumeNotMounted|ImagePullFailed|ContainerCannotStart|QuotaExceeded|AdmissionRefused|NotCreated"}
+        or fedward_operator_job_site_state{state=~"Unschedulable|GpuUnschedulable|InsufficientCpu|InsufficientMemory|TaintNotTolerated|NodeUnavailable|VolumePending|VolumeNotAttached|VolumeNotMounted|ImagePullFailed|ContainerCannotStart|QuotaExceeded|AdmissionRefused|NotCreated"}
+      ) == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The {{ if $labels.site }}trainer at {{ $labels.site }}{{ else }}aggregator{{ end }} of {{ $labels.job_namespace }}/{{ $labels.job_name }} does not start: {{ $labels.state }}'
+      description: The pod has waited for 15 minutes. kubectl describe fjob names the cause. For a trainer, the hospital has the details.
+      runbook_url: docs/reference/alerts.md#fedwardpodwaiting
+
   - alert: FedwardJobNotTracked
     expr: max by (job_namespace, job_name) (fedward_operator_job_tracked) == 0
     for: 30m

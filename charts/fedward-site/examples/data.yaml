@@ -14,7 +14,9 @@ policy:
       # until: "2027-12-31"         # the last day of your agreement
   approval: manual
   gpus: {resource: nvidia.com/gpu, count: 1}
-  limits: {cpu: "8", memory: 32Gi}
+  # Reserved for each trainer, unless its job requests less. This fits a machine of 4 cores and 16 GiB.
+  limits: {cpu: "3", memory: 12Gi}
+  # nodeSelector: {pool: research}  # the nodes of trainers and inspections
   concurrency: 1
   # Add a budget, for example budget: {epsilon: 8.0}, to refuse updates of jobs without differential privacy.
   privacy:

@@ -78,6 +78,19 @@ groups:
       description: Start the node, or make sure that it is off and run kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute. kubectl describe sjob names the node.
       runbook_url: docs/reference/alerts.md#fedwardtrainernodeunreachable
 
+  - alert: FedwardTrainerWaiting
+    # A pool that scales from zero may take 15 minutes.
+    expr: |-
+      max by (job_namespace, job_name, site, state) (
+        fedward_operator_site_job_state{state=~"Unschedulable|GpuUnschedulable|InsufficientCpu|InsufficientMemory|TaintNotTolerated|NodeUnavailable|VolumePending|VolumeNotAttached|VolumeNotMounted|ImagePullFailed|ContainerCannotStart|QuotaExceeded|AdmissionRefused|NotCreated"}
+      ) == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} does not start: {{ $labels.state }}'
+      description: The pod has waited for 15 minutes. kubectl describe sjob names the cause and the remedy.
+      runbook_url: docs/reference/alerts.md#fedwardtrainerwaiting
+
   - alert: FedwardGatewayRefusalsRising
     # FedwardGatewayDisconnected covers HubUnreachable. Without a valid job token, the job labels are empty.
     expr: |-

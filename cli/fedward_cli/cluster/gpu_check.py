@@ -7,14 +7,16 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
+from pydantic import ValidationError
+
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, Object, find, kubectl, listed, within
-from fedward_operator import naming, pods
-from fedward_operator.api.policy import GpuAllocation
+from fedward_operator import naming, pods, waiting
+from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.diagnosis import printable
-from fedward_operator.site.admission import gpu_resource
+from fedward_operator.site.placement import gpu_resource, place
 
 COMPONENT = "gpu-check"
-_PATIENCE_S = 900
+_PATIENCE_S = int(waiting.PATIENCE.total_seconds())
 """The timeout of the GPU check, which is long enough to start a node and pull the trainer's image."""
 
 
@@ -51,23 +53,27 @@ def _pod(namespace: str, run: Kubectl) -> Object:
     if "--pod-template" not in settings:
         raise ClusterError("this site's version has no GPU check: upgrade its chart")
     policies = listed(run, "sitepolicies.fedward.io", *within(namespace))
-    allocations = [each["spec"]["gpus"] for each in policies if "gpus" in each["spec"]]
-    if not allocations:
+    try:
+        policy = next(
+            (SitePolicySpec.model_validate(each["spec"]) for each in policies if "gpus" in each["spec"]), None
+        )
+    except ValidationError as error:
+        text = "the SitePolicy is invalid, or newer than this command: see kubectl describe spol, or upgrade fedward"
+        raise ClusterError(text) from error
+    if policy is None or policy.gpus is None:
         raise ClusterError(f"no SitePolicy in the namespace {namespace} allocates a GPU: set policy.gpus")
-    gpus = GpuAllocation.model_validate(allocations[0])
+    gpus = policy.gpus
 
     container = pods.restricted_container(COMPONENT, settings["--trainer-image"], ["gpu"], [pods.mount("tmp")])
-    container["resources"] = {"limits": {"cpu": "500m", "memory": "3Gi", gpu_resource(gpus): "1"}}
+    # The pod reserves what a trainer would, so that it waits if the policy's limits fit no node.
+    reserved = {name.replace("_", "-"): limit for name, limit in policy.limits if limit}
+    container["resources"] = {"limits": {"cpu": "500m", "memory": "3Gi", **reserved, gpu_resource(gpus): "1"}}
     template = json.loads(settings["--pod-template"])
     labels = {naming.LABEL_COMPONENT: COMPONENT}
     pod = pods.restricted_pod(template, labels, [container], [{"name": "tmp", "emptyDir": {}}])
     pod["metadata"] |= {"generateName": f"fedward-{COMPONENT}-", "namespace": namespace}
-    pod["spec"] |= {
-        "activeDeadlineSeconds": _PATIENCE_S,
-        "nodeSelector": dict(gpus.node_selector),
-        "tolerations": allocations[0].get("tolerations", []),
-        "runtimeClassName": gpus.runtime_class_name,
-    }
+    pod["spec"] |= {"activeDeadlineSeconds": _PATIENCE_S, "runtimeClassName": gpus.runtime_class_name}
+    place(pod, policy)
     return {"apiVersion": "v1", "kind": "Pod", **pod}
 
 
@@ -84,9 +90,10 @@ def _wait(name: str, namespace: str, say: Callable[[str], None], run: Kubectl) -
         problem = pods.diagnose([pods.view_pod(pod)], None)
         if problem and problem != shown:
             say(f"waiting: {problem.reason}: {problem.message}")
-            shown = problem
+        shown = problem
         time.sleep(1)
-    raise ClusterError(f"the pod {name} did not end within {_PATIENCE_S // 60} minutes; it needs a free GPU")
+    why = f"{shown.reason}: {shown.message}" if shown else "pulling its image may take longer; run the command again"
+    raise ClusterError(f"the pod {name} did not end within {_PATIENCE_S // 60} minutes; {why}")
 
 
 def _report(log: str) -> Object:

@@ -70,6 +70,7 @@ class CustomResource:
         columns: name and JSONPath of the columns of `kubectl get`.
         wide: more columns for `-o wide`.
         undefaulted: paths of fields in which the API server must not fill in defaults.
+        after_age: columns that are mostly empty, and therefore come last.
     """
 
     name: str
@@ -83,6 +84,7 @@ class CustomResource:
     columns: tuple[tuple[str, str], ...]
     wide: tuple[tuple[str, str], ...] = ()
     undefaulted: tuple[str, ...] = ()
+    after_age: tuple[tuple[str, str], ...] = ()
 
 
 def _condition(kind: str, field: str = "status") -> str:
@@ -225,9 +227,9 @@ KINDS = (
             ("Sites", ".status.participation"),
             ("Score", ".status.score"),
         ),
+        after_age=(("Problem", ".status.problem"),),
         wide=(
             ("Quorum", _condition("QuorumMet")),
-            ("Degraded", _condition("Degraded", "reason")),
             ("Attempt", ".status.attempt"),
             ("Message", _condition("Running", "message")),
         ),
@@ -337,6 +339,7 @@ def definition(kind: CustomResource) -> Schema:
         _at(schema, path)["x-kubernetes-validations"] = [{"rule": rules[text], "message": text} for text in rules]
     age = {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}
     columns: list[Schema] = [{"name": name, "type": "string", "jsonPath": path} for name, path in kind.columns]
+    last: list[Schema] = [{"name": name, "type": "string", "jsonPath": path} for name, path in kind.after_age]
     wide: list[Schema] = [{"name": name, "type": "string", "jsonPath": path, "priority": 1} for name, path in kind.wide]
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -359,7 +362,7 @@ def definition(kind: CustomResource) -> Schema:
                     "served": True,
                     "storage": True,
                     "subresources": {"status": {}},
-                    "additionalPrinterColumns": [*columns, age, *wide],
+                    "additionalPrinterColumns": [*columns, age, *last, *wide],
                     "schema": {"openAPIV3Schema": schema},
                 }
             ],

@@ -226,8 +226,12 @@ class GpuAllocation(Resource):
         description="Allocate slices of this NVIDIA MIG profile, such as 1g.10gb, instead of whole GPUs",
     )
     count: int = Field(1, ge=1, le=16, description="Maximum for one trainer")
-    node_selector: Labels = Field(default_factory=dict, description="Labels that the node must have")
-    tolerations: tuple[Toleration, ...] = Field((), max_length=16, description="Tolerated taints")
+    node_selector: Labels = Field(
+        default_factory=dict, description="Added to the policy's nodeSelector, also for pods without a GPU"
+    )
+    tolerations: tuple[Toleration, ...] = Field(
+        (), max_length=16, description="Added to the policy's tolerations, also for pods without a GPU"
+    )
     runtime_class_name: ConfigMapName | None = Field(None, description="RuntimeClass of pods with a GPU")
 
     @model_validator(mode="after")
@@ -304,10 +308,18 @@ class SitePolicySpec(Resource):
         max_length=64,
         description="Trainer images allowed besides the installed one; * matches anything except a slash",
     )
+    node_selector: Labels | None = Field(
+        None, description="Labels of the nodes for trainers and inspections. A change restarts running trainers"
+    )
+    tolerations: tuple[Toleration, ...] | None = Field(
+        None,
+        max_length=16,
+        description="Taints that trainers and inspections tolerate. A change restarts running trainers",
+    )
     allowed_tolerations: tuple[Toleration, ...] | None = Field(
         None,
         max_length=16,
-        description="Tolerations that a job may request besides those of its GPUs; any if left out, none if empty",
+        description="Tolerations that a job may request besides the policy's own; any if left out, none if empty",
     )
     gpus: GpuAllocation | None = Field(None, description="GPUs for each trainer; none if left out")
     cpu_fallback: bool = Field(
@@ -315,7 +327,9 @@ class SitePolicySpec(Resource):
         description="Run jobs that request a GPU on CPUs if gpus is left out, instead of rejecting them; "
         "and skip the check that allocated GPUs work",
     )
-    limits: Limits = Field(Limits(), description="Maximum resources of one trainer")
+    limits: Limits = Field(
+        Limits(), description="Maximum resources of one trainer; reserved in full unless its job requests less"
+    )
     priority_class_name: ConfigMapName | None = Field(
         None, description="PriorityClass of trainers; replaces the one that a job requests"
     )

@@ -85,9 +85,13 @@ class StatusWriter:
 
     async def write(self, about: Object, before: Object, after: Object) -> None:
         """Write a status and its Events now."""
+        shown = set()
         for condition in after["conditions"]:
             old = find(before.get("conditions") or (), condition["type"])
-            if needs_event(old, condition):
+            # A problem of the aggregator is the reason of both Running and Degraded.
+            is_repeated = condition["type"] == "Degraded" and condition["reason"] in shown
+            if needs_event(old, condition) and not is_repeated:
+                shown.add(condition["reason"])
                 await self._create_event(about, old, condition)
         if (written := await self._client.apply_status(self._kind, about, after)) is not None:
             self._cache.put(written)

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
-from fedward_operator import conditions, naming, pods, reasons
+from fedward_operator import conditions, naming, pods, reasons, waiting
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.api.turn import Turn, read_turn
 from fedward_operator.hub.backup import job_uid
@@ -365,6 +365,10 @@ class HubCaches:
             if job is not None:
                 queue_job(job.job)
 
+        def of_pod(_: Key, event: waiting.PodEvent) -> None:
+            if (pod := self.pods.get(event.pod)) is not None:
+                of_job(event.pod, pod)
+
         job_of = attrgetter("job")
         self.jobs = Cache(view_federated_job, lambda key, _: queue_job(key))
         self.sites = Cache(view_site, of_site)
@@ -385,6 +389,7 @@ class HubCaches:
         self.aggregators: Cache[pods.JobView] = Cache(pods.view_job, of_job, job_of)
         self.trackers: Cache[pods.JobView] = Cache(pods.view_job, of_job, job_of)
         self.pods: Cache[pods.PodView] = Cache(pods.view_pod, of_job, job_of)
+        self.pod_events: Cache[waiting.PodEvent] = Cache(waiting.view_pod_event, of_pod, attrgetter("pod"))
         self.refusals: Cache[pods.Refusal] = Cache(pods.view_refusal, of_event, lambda view: view.job)
 
 
@@ -405,6 +410,7 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
     "pods": (kinds.POD, {"labelSelector": f"{LABEL_COMPONENT}={AGGREGATOR}"}),
     "trackers": (kinds.JOB, {"labelSelector": f"{LABEL_COMPONENT}={TRACKER}"}),
     "requests": (kinds.CERTIFICATE_REQUEST, {"fieldSelector": f"spec.signerName={SIGNER}"}),
+    "pod_events": (kinds.EVENT, waiting.POD_EVENTS),
     "refusals": (kinds.EVENT, {"fieldSelector": "reason=FailedCreate,involvedObject.kind=Job"}),
 }
 """Kind and selector for each cache that an informer fills; Kopf fills `jobs` and `sites`."""

@@ -17,7 +17,7 @@ from fedward_operator.hub.status import (
     is_tracking_settled,
     tracked_condition,
 )
-from fedward_operator.pods import JobView, Problem, diagnose, find_stranded
+from fedward_operator.pods import JobView, Problem, diagnose, find_stranded, replacement_in_s
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.reasons import Reason
 from fedward_protocol.rpc import FINAL_STATES
@@ -63,7 +63,7 @@ def decide(seen: Observed) -> Decision:
         again_s = min(max((seen.now - since).total_seconds(), 1.0), _MAX_RETRY_PLAN_S)
         return Decision(Stage.UNPLANNED, attempt, seen.unplanned, again_s=again_s)
     repeats = _has_readmitted_site(seen)
-    if seen.aggregator is not None and (seen.aggregator.complete or seen.aggregator.failed):
+    if seen.aggregator is not None and seen.aggregator.ended and _replacement_in_s(seen) is None:
         ended = _ended(seen, seen.aggregator)
         reason = ended.why.reason if ended.why else None
         has_lost_masks = reason == Reason.MASKS_LOST and seen.aggregator.attempt <= seen.spec.backoff_limit
@@ -114,10 +114,42 @@ def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
         return Decision(Stage.FAILED, next_attempt, Problem(reasons.DEADLINE_EXCEEDED, text))
     if seen.aggregator is None and started is None and (missing := _missing_sites(seen)) is not None:
         return Decision(Stage.WAITING, next_attempt if resumes else attempt, missing)
-    why = seen.refused or find_stranded(seen.pods, seen.now) or diagnose(seen.pods, seen.not_created)
+    if not resumes and (left_s := _replacement_in_s(seen)) is not None:
+        restarted = Problem(
+            reasons.NODE_RESTARTED, "the aggregator's node restarted or did not admit it; a new one follows"
+        )
+        replaces = seen.aggregator if left_s <= 0 else None
+        return Decision(
+            Stage.RUNNING, next_attempt, seen.refused or restarted, again_s=max(left_s, 1.0), replaces=replaces
+        )
+    # The pod of a replaced Job ends with an error code, which is no problem.
+    current = seen.aggregator.uid if seen.aggregator else ""
+    pods = [pod for pod in seen.pods if pod.controller in ("", current)]
+    why = seen.refused or find_stranded(seen.pods, seen.now) or diagnose(pods, seen.not_created)
     timers_s = (left, *(pod.stranded_in_s(seen.now) for pod in seen.pods))
     again_s = min((each for each in timers_s if each is not None and each > 0), default=None)
-    return Decision(Stage.RUNNING, next_attempt, why or _empty_volume(seen), again_s=again_s)
+    replaces = seen.aggregator if not resumes and _drops_first_model(seen) else None
+    return Decision(Stage.RUNNING, next_attempt, why or _empty_volume(seen), again_s=again_s, replaces=replaces)
+
+
+def _replacement_in_s(seen: Observed) -> float | None:
+    if seen.aggregator is None:
+        return None
+    return replacement_in_s(seen.aggregator, seen.pods, seen.spec.backoff_limit, seen.now)
+
+
+def _drops_first_model(seen: Observed) -> bool:
+    """Return whether to replace the aggregator's Job by one without the containers that create the first model.
+
+    That is worth a restart if they hold the volume of `model.initial`. Otherwise it waits until the pod is evicted.
+    """
+    job = seen.aggregator
+    is_ending = seen.progress is not None and seen.progress.state in FINAL_STATES
+    if job is None or not job.has_init_containers or "model" not in seen.status or is_ending:
+        return False
+    is_evicted = any(pod.deleting and pod.problem and pod.problem.reason == reasons.EVICTED for pod in seen.pods)
+    has_succeeded = any(pod.phase == "Succeeded" for pod in seen.pods)
+    return (len(job.claims) > 1 or is_evicted) and not has_succeeded
 
 
 def _empty_volume(seen: Observed) -> Problem | None:

@@ -129,6 +129,7 @@ class Decision:
         stops_trainers: suspend the trainers that have not ended with the job.
         expired: delete the job.
         again_s: the seconds after which to reconcile again, if nothing changes before.
+        replaces: the aggregator's Job to delete. Its successor continues the same attempt from the journal.
     """
 
     stage: Stage
@@ -137,3 +138,4 @@ class Decision:
     stops_trainers: bool = False
     expired: bool = False
     again_s: float | None = None
+    replaces: JobView | None = None

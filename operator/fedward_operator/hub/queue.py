@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from fedward_operator import conditions, reasons
+from fedward_operator import conditions, reasons, waiting
 from fedward_operator.api.job import quorum_of
 from fedward_operator.api.turn import Demand, Turn
 from fedward_operator.hub.observed import Observed
@@ -58,7 +58,7 @@ def standing_of(seen: Observed) -> Standing:
         return Standing(dict.fromkeys(sites, Turn()), waits_for=_waits_for(seen, training, admitting, quorum))
 
     stalled_since = _stalled_since(seen, admitting, quorum)
-    left_s = (stalled_since + PATIENCE - seen.now).total_seconds() if stalled_since else None
+    left_s = (stalled_since + _patience(seen, admitting, quorum) - seen.now).total_seconds() if stalled_since else None
     gives_way = left_s is not None and left_s <= 0
     waits_for = _waits_for(seen, training, admitting, quorum) if stalled_since else None
     if gives_way and len(admitting) < quorum and not _is_ending(seen):
@@ -76,6 +76,16 @@ def standing_of(seen: Observed) -> Standing:
     positions = (part.position for part in seen.site_jobs.values() if part.position is not None)
     position = max(positions, default=None) if stalled_since else None
     return Standing(turns, stalled_since, waits_for, position, None if gives_way else left_s)
+
+
+def _patience(seen: Observed, admitting: Sequence[str], quorum: int) -> timedelta:
+    """Return how long a stalled job keeps its slots.
+
+    Secure aggregation needs a quorum of trainers at the same time, so it waits for those that are on their way.
+    """
+    states = [seen.site_jobs[site].state for site in admitting if seen.connected.get(site)]
+    expected = sum(state == reasons.TRAINING or state in waiting.ON_ITS_WAY for state in states)
+    return waiting.PATIENCE if seen.spec.aggregation.is_secure and _serves(seen) and expected >= quorum else PATIENCE
 
 
 def _order(seen: Observed) -> str | None:

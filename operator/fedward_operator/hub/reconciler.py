@@ -17,7 +17,7 @@ from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.api.turn import Turn
-from fedward_operator.conditions import StatusWriter
+from fedward_operator.conditions import StatusWriter, find
 from fedward_operator.hub import backup, resources
 from fedward_operator.hub.aggregators import Aggregators
 from fedward_operator.hub.cache import HubCaches, HubSiteJobView, network_policy_hash, own, service_content
@@ -35,7 +35,7 @@ from fedward_operator.hub.tracking import TrackerReconciler
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.kube.informer import Key
-from fedward_operator.pods import Problem, explain_refusal
+from fedward_operator.pods import Problem, explain_refusal, with_events
 from fedward_protocol.members import Members
 from fedward_protocol.plan import Plan
 
@@ -187,6 +187,8 @@ class HubReconciler:
         sites = {site.name: site for site in caches.sites.values()}
         heartbeats = {name: caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT)) for name in sites}
         planned = None if isinstance(plan, Problem) else plan.sites
+        pods = [pod for pod in caches.pods.of(owner.key) if pod.owner == owner.uid and pod.attempt == attempt]
+        reported = (find(job["status"].get("conditions") or (), "Degraded") or {}).get("message", "")
         return Observed(
             spec=spec,
             generation=job["metadata"].get("generation", 0),
@@ -199,7 +201,7 @@ class HubReconciler:
             members=members_of(caches, planned or ()),
             site_jobs={each.site: each for each in caches.site_jobs.of(owner.key) if each.owner == owner.uid},
             aggregator=aggregator,
-            pods=[pod for pod in caches.pods.of(owner.key) if pod.owner == owner.uid and pod.attempt == attempt],
+            pods=[with_events(pod, caches.pod_events.of((owner.namespace, pod.name)), reported) for pod in pods],
             not_created=refusals[-1].message if refusals else None,
             progress=self._aggregators.progress(owner.key, owner.uid, attempt),
             tracker=self._tracking.observe(owner),
@@ -236,6 +238,10 @@ class HubReconciler:
                 has_journal = "model" in job["status"] or (owner.restored_uid and job["status"]["attempt"])
                 if has_journal and (claim is None or claim.deleting):
                     return _missing_claim(owner)
+                if (old := decision.replaces) is not None:
+                    # A job that is suspended before the next Job exists must still be readable.
+                    await self._keep_pod_template(owner, spec, old.attempt)
+                    await self._client.delete(kinds.JOB, old.namespace, old.name, old.uid)
                 await self._run(owner, spec, plan, decision.attempt, turns, has_model="model" in job["status"])
         except ApiError as error:
             if not error.is_final and not (error.is_gone and "namespace" in error.message):
@@ -311,7 +317,10 @@ class HubReconciler:
         if found is None or found.content != network_policy_hash(policy["spec"]):
             await self._client.apply(kinds.NETWORK_POLICY, policy, force=found is not None)
         jobs = self._caches.aggregators.of(owner.key)
-        if not any(each.owner == owner.uid and each.attempt == attempt for each in jobs):
+        has_job = any(each.owner == owner.uid and each.attempt == attempt for each in jobs)
+        # The pod of a replaced Job locks the journal until it ends, which would cost its successor a retry.
+        pods = (pod for pod in self._caches.pods.of(owner.key) if pod.owner == owner.uid and pod.attempt == attempt)
+        if not has_job and not any(pod.controller and not pod.ended for pod in pods):
             job = resources.aggregator_job(owner, spec, attempt, self._settings, has_model=has_model)
             await self._client.apply(kinds.JOB, job, force=False)
 

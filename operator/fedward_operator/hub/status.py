@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_operator import conditions, reasons
+from fedward_operator import conditions, reasons, waiting
 from fedward_operator.api.job import (
     COUNTS,
     MOST_JOB_METRICS,
@@ -55,6 +55,18 @@ _HEALTHY = (
     *TAKES_PART,
 )
 """The states of a site that need no attention. Any other state names the reason why its trainer does not run."""
+_WITHOUT_TRAINER = (
+    reasons.WAITING,
+    reasons.QUEUED,
+    reasons.NODE_UNREACHABLE,
+    reasons.IMAGE_PULL_FAILED,
+    reasons.CONTAINER_CANNOT_START,
+    reasons.QUOTA_EXCEEDED,
+    reasons.ADMISSION_REFUSED,
+    reasons.NOT_CREATED,
+    *waiting.REASONS,
+)
+"""The states with which a hospital explains why the aggregator has lost its trainer."""
 NOT_OFFERED = reasons.HUB_DOES_NOT_TRACK
 LOGGED = reasons.LOGGED
 NOT_LOGGED = reasons.NOT_LOGGED
@@ -136,6 +148,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "model": _model(progress) or before.get("model"),
         "participation": f"{_count(sites, stage)}/{len(sites)}" if seen.sites is not None else "",
         "state": state,
+        "problem": next((each.reason for each in findings if each.type == "Degraded" and each.holds), None),
         "stalledSince": conditions.show_time(standing.stalled_since) if standing.stalled_since else None,
         "queuePosition": standing.position,
         "sites": sites,
@@ -282,13 +295,13 @@ def _site_state(
     site_job = seen.site_jobs.get(name)
     if site_job is not None and site_job.answered == site_job.attempt:
         state, reason, message = site_job.state, site_job.reason, site_job.message
-    # The aggregator reports a trainer that gave up its slot as lost; the hospital's reason is more exact.
-    has_no_slot = (
-        state in (reasons.WAITING, reasons.QUEUED, reasons.NODE_UNREACHABLE)
-        and progress is not None
-        and progress.state == "Lost"
-    )
-    is_known = progress is not None and progress.state != "Absent" and not has_no_slot
+    is_complete = stage is Stage.COMPLETED or (seen.progress is not None and seen.progress.state == "Completed")
+    # At the end, a trainer disconnects and its pod stops being ready, some seconds before its hospital reports success.
+    is_exiting = is_complete and before.get("state") in COUNTS
+    if is_exiting and state == reasons.STARTING:
+        state, reason = before["state"], ""
+    is_explained = progress is not None and progress.state == "Lost" and (is_exiting or state in _WITHOUT_TRAINER)
+    is_known = progress is not None and progress.state != "Absent" and not is_explained
     if stage is Stage.RUNNING and progress and is_known and state not in _UNAVAILABLE:
         state, reason = progress.state, progress.reason
     elif progress is None and before and stage in ENDED and state == reasons.PENDING:
@@ -301,7 +314,7 @@ def _site_state(
 def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Sequence[Status]) -> Iterator[Finding]:
     stage, why = decision.stage, decision.why
     if seen.sites is not None:
-        yield Finding("Admitted", True, reasons.PLANNED, f"the plan is made for {len(seen.sites)} sites")
+        yield Finding("Admitted", True, reasons.PLANNED, f"the plan is made for {_sites(len(seen.sites))}")
     else:
         yield Finding("Admitted", False, why.reason if why else reasons.UNPLANNED, why.message if why else "")
     message = _explain(seen, why or standing.waits_for) + _note_on_score(seen)
@@ -355,7 +368,12 @@ def _quorum(seen: Observed, stage: Stage, sites: Sequence[Status]) -> Finding:
     if stage is Stage.COMPLETED:
         return Finding("QuorumMet", True, reasons.COMPLETED, f"every round reached its quorum of {quorum}")
     reason = reasons.ENOUGH_SITES if count >= quorum else reasons.TOO_FEW_SITES
-    return Finding("QuorumMet", count >= quorum, reason, f"{count} take part, the quorum is {quorum}")
+    verb = "takes" if count == 1 else "take"
+    return Finding("QuorumMet", count >= quorum, reason, f"{_sites(count)} {verb} part, the quorum is {quorum}")
+
+
+def _sites(count: int) -> str:
+    return "1 site" if count == 1 else f"{count} sites"
 
 
 def _degraded(stage: Stage, why: Problem | None, sites: Sequence[Status]) -> Finding:
@@ -366,8 +384,13 @@ def _degraded(stage: Stage, why: Problem | None, sites: Sequence[Status]) -> Fin
     problems = [(site, reason) for site in sites if (reason := _site_problem(site))]
     if not problems:
         return Finding("Degraded", False, reasons.AS_EXPECTED)
-    texts = (f"{site['name']}: {site.get('reason') or site['state']} {site['message']}".strip() for site, _ in problems)
+    texts = (_describe_site(site) for site, _ in problems)
     return Finding("Degraded", True, problems[0][1], "; ".join(texts)[:4096])
+
+
+def _describe_site(site: Mapping[str, Any]) -> str:
+    details = f" ({site['message']})" if site["message"] else ""
+    return f"{site['name']}: {site.get('reason') or site['state']}{details}"
 
 
 def _site_problem(site: Mapping[str, Any]) -> str | None:

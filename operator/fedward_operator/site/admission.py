@@ -17,7 +17,8 @@ from zoneinfo import ZoneInfo
 from fedward_operator import reasons
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
-from fedward_operator.api.policy import GpuAllocation, Privacy, Schedule, SitePolicySpec, Volume
+from fedward_operator.api.policy import Privacy, Schedule, SitePolicySpec, Volume
+from fedward_operator.site.placement import gpu_resource, node_selector_of, tolerations_of
 from fedward_operator.site.terms import breaks_terms
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -184,8 +185,7 @@ def _forbidden_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator
     allowed = policy.allowed_tolerations
     if allowed is None:
         return
-    if policy.gpus and job.resources.gpu and job.resources.gpu.count:
-        allowed += policy.gpus.tolerations
+    allowed += tolerations_of(policy)
     for index, requested in enumerate(job.pod_template.tolerations):
         if not any(_covers(each, requested) for each in allowed):
             text = f"the site does not allow podTemplate.tolerations[{index}]; remove it from the job"
@@ -222,17 +222,14 @@ def _admitted(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, no
         resources={name: given for name, request, limit in _quantities(job, policy) if (given := request or limit)},
         priority_class_name=policy.priority_class_name or pod.priority_class_name,
         seconds=closes_in(policy.schedule, now) if policy.schedule else None,
-        node_selector=pod.node_selector,
-        tolerations=pod.tolerations,
+        node_selector=node_selector_of(policy, pod.node_selector),
+        tolerations=tolerations_of(policy, pod.tolerations),
     )
     if gpus is None or job.resources.gpu is None or job.resources.gpu.count == 0:
         return admitted
-    others = (each for each in pod.tolerations if each not in gpus.tolerations)
     return replace(
         admitted,
         gpus={gpu_resource(gpus): job.resources.gpu.count},
-        node_selector={**pod.node_selector, **gpus.node_selector},
-        tolerations=(*gpus.tolerations, *others),
         runtime_class_name=gpus.runtime_class_name,
     )
 
@@ -295,16 +292,6 @@ def _matches(plan: Plan, job: SiteJobSpec) -> bool:
 
 def _is_allowed(image: str, patterns: Sequence[str]) -> bool:
     return any(re.fullmatch("[^/]*".join(map(re.escape, each.split("*"))), image) for each in patterns)
-
-
-def gpu_resource(gpus: GpuAllocation) -> str:
-    """Return the name of the Kubernetes extended resource by which a pod requests these GPUs.
-
-    For a MIG profile, it is the name that NVIDIA's device plugin uses, such as nvidia.com/mig-1g.5gb.
-    """
-    if gpus.mig_profile is None:
-        return gpus.resource
-    return gpus.resource.replace("/gpu", f"/mig-{gpus.mig_profile.replace('+', '.')}")
 
 
 _DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from fedward_operator import pods
+from fedward_operator import pods, waiting
 from fedward_operator.kube import kinds
 from fedward_operator.kube.informer import Cache, Key
 from fedward_operator.kube.kinds import Kind
@@ -104,6 +104,9 @@ class SiteCaches:
             view_inspection_pod, lambda *_: self.queue_policies(), lambda pod: pod.owner
         )
         self.refusals: Cache[pods.Refusal] = Cache(pods.view_refusal, pod_refused, lambda refusal: refusal.job)
+        self.pod_events: Cache[waiting.PodEvent] = Cache(
+            waiting.view_pod_event, self._pod_event_changed, lambda event: event.pod
+        )
         self.network_policies: Cache[NetworkPolicyView] = Cache(view_network_policy, network_policy_changed)
         self.network_policies_changed = asyncio.Event()
         self.relabelled_pods: dict[str, DataPod] = {}
@@ -112,6 +115,12 @@ class SiteCaches:
     def _policy_changed(self, *_: object) -> None:
         self._record_policies(self.policies.values())
         self.queue_all()
+
+    def _pod_event_changed(self, _: Key, event: waiting.PodEvent) -> None:
+        if (pod := self.pods.get(event.pod)) is not None and pod.owner:
+            self.queue_site_job(pod.owner)
+        elif self.inspection_pods.get(event.pod) is not None:
+            self.queue_policies()
 
     def trainer_of(self, job: SiteJobView) -> pods.JobView | None:
         """Return the trainer of a SiteJob's current attempt, not that of a deleted SiteJob with the same name."""
@@ -142,6 +151,7 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
     "tokens": (kinds.SECRET, {"labelSelector": LABEL_SITE_JOB}),
     "claims": (kinds.CLAIM, {"labelSelector": LABEL_SITE_JOB}),
     "network_policies": (kinds.NETWORK_POLICY, {}),
+    "pod_events": (kinds.EVENT, waiting.POD_EVENTS),
     "refusals": (kinds.EVENT, {"fieldSelector": "reason=FailedCreate,involvedObject.kind=Job"}),
 }
 """Kind and selector for the caches that are filled from the hospital's cluster."""

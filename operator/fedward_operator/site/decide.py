@@ -10,7 +10,7 @@ from typing import Any
 
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.pods import JobView, PodView, Problem, diagnose
+from fedward_operator.pods import JobView, PodView, Problem, diagnose, replacement_in_s
 from fedward_operator.site.admission import (
     Admitted,
     Pending,
@@ -23,7 +23,6 @@ from fedward_protocol.reasons import Reason
 RETRY_REFUSED_S = 30.0
 FRESH_POD = 5
 """Exit code of a trainer whose program keeps failing."""
-_REPLACE_AFTER = timedelta(minutes=1)
 _EVICTIONS_WITHIN = timedelta(days=1)
 
 WITHOUT_SLOT = {
@@ -154,13 +153,9 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
         why = Problem(reasons.RESTARTING, "the training program kept failing; a fresh pod follows")
         is_counted = restarts_of(seen.status, seen.spec.attempt) > job.restarts
         return SiteJobDecision(SiteJobStage.WAITING, why, replaces_trainer=is_counted, restarts=job.restarts + 1)
-    lost = sum(pod.lost_with_node for pod in pods)
-    if (
-        job.failed[0] == reasons.BACKOFF_LIMIT_EXCEEDED
-        and lost
-        and job.restarts + job.failures - lost <= seen.spec.backoff_limit
-    ):
-        return _replace(job, seen.now)
+    if (left_s := replacement_in_s(job, pods, seen.spec.backoff_limit, seen.now)) is not None:
+        why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or did not admit it; a new trainer follows")
+        return SiteJobDecision(SiteJobStage.WAITING, why, max(left_s, 1.0), replaces_trainer=left_s <= 0)
     problem = diagnose(seen.pods, seen.not_created)
     reason, message = job.failed
     if reason == reasons.POD_FAILURE_POLICY:
@@ -184,10 +179,3 @@ def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJo
         "or ask the researcher for a new job with resources.memory"
     )
     return SiteJobDecision(SiteJobStage.FAILED, Problem(reasons.EVICTED_TOO_OFTEN, text))
-
-
-def _replace(job: JobView, now: datetime) -> SiteJobDecision:
-    """Decide to replace a Job whose retries were used up by failures of its node, at most once a minute."""
-    why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or did not admit it; a new trainer follows")
-    left_s = ((conditions.read_time(job.created) or now) + _REPLACE_AFTER - now).total_seconds()
-    return SiteJobDecision(SiteJobStage.WAITING, why, max(left_s, 1.0), replaces_trainer=left_s <= 0)

@@ -18,7 +18,7 @@ from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset
 from fedward_operator.conditions import Finding, StatusWriter, read_time, show_time
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
-from fedward_operator.pods import JobView, PodView, Problem, diagnose, explain_refusal
+from fedward_operator.pods import JobView, PodView, Problem, diagnose, explain_refusal, with_events
 from fedward_operator.site import resources
 from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.decide import RETRY_REFUSED_S
@@ -26,12 +26,12 @@ from fedward_operator.site.isolation import INSPECTION
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
 from fedward_operator.site.sharing import hold_statistics, shared_of, within_terms
 from fedward_operator.site.views import PolicyView, SiteJobView
+from fedward_operator.waiting import PATIENCE, Cause, cause_of
 from fedward_protocol.datasets.inspection import Inspection, Report, show_counts
 
 _log = logging.getLogger(__name__)
 
 _REPEAT, _RETRY = timedelta(days=1), timedelta(hours=1)
-_STARTS_WITHIN = timedelta(minutes=5)
 _REPORT_WITHIN = timedelta(seconds=30)
 """How long to wait for a report after an inspection's Job has ended: the pod's status may arrive later."""
 
@@ -156,14 +156,22 @@ def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _S
     if job.suspended:
         return _Step(_in_progress(before, reasons.WAITING))
     pods = seen.pods.get(job.uid, ())
-    problem, left = diagnose(pods, seen.not_created.get(job.uid)), None
-    if problem is None and not any(pod.phase in ("Running", "Succeeded") for pod in pods):
-        left = ((read_time(job.created) or seen.now) + _STARTS_WITHIN - seen.now).total_seconds()
-        if left <= 0:
-            left, problem = None, Problem(reasons.NOT_STARTED, f"{job.name} does not start; see kubectl describe pod")
+    if pods and all(pod.deleting or pod.lost_with_node for pod in pods):
+        return _Step(_in_progress(before, reasons.WAITING))  # another pod follows the maintenance of the node
+    problem = diagnose(pods, seen.not_created.get(job.uid))
+    if problem is None and any(pod.phase in ("Running", "Succeeded") for pod in pods):
+        return _Step(_in_progress(before, reasons.INSPECTING))
+    since = read_time(max([job.created, *(pod.created for pod in pods)])) or seen.now
+    left_s = (since + PATIENCE - seen.now).total_seconds()
     if problem is None:
-        return _Step(_in_progress(before, reasons.INSPECTING), again_s=left)
-    return _Step(before.model_copy(update={"reason": problem.reason, "message": problem.message[:2048]}))
+        if left_s > 0:
+            return _Step(_in_progress(before, reasons.INSPECTING), again_s=left_s)
+        problem = Problem(reasons.NOT_STARTED, f"{job.name} does not start; see kubectl describe pod")
+    message = problem.message[:2048]
+    # A new node would correct neither a claim nor a path.
+    if left_s > 0 and cause_of(message) not in (None, Cause.CLAIM, Cause.MOUNT):
+        return _Step(_in_progress(before, reasons.WAITING, message), again_s=left_s)
+    return _Step(before.model_copy(update={"reason": problem.reason, "message": message}))
 
 
 def _read_result(before: InspectedDataset, job: JobView, ended: str, seen: ObservedDatasets) -> _Step:
@@ -203,9 +211,9 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
     )
 
 
-def _in_progress(before: InspectedDataset, reason: str) -> InspectedDataset:
+def _in_progress(before: InspectedDataset, reason: str, message: str | None = None) -> InspectedDataset:
     """Return the result to show during an inspection: the last counts, or `reason` if there are none yet."""
-    return before.model_copy(update={"reason": reason if before.cases is None else None, "message": None})
+    return before.model_copy(update={"reason": reason if before.cases is None else None, "message": message})
 
 
 def _failed(before: InspectedDataset, problem: Problem, at: str) -> InspectedDataset:
@@ -255,6 +263,8 @@ def datasets_condition(results: Sequence[InspectedDataset], datasets: Sequence[D
     if texts:
         reason = failed[0].reason if failed else None
         return Finding("DatasetsValid", False, reason or reasons.PROBLEMS_FOUND, "; ".join(texts + warnings))
+    if delayed := [f"{each.name}: {each.message}" for each in results if each.cases is None and each.message]:
+        return Finding("DatasetsValid", None, reasons.WAITING, "; ".join(delayed))
     if waiting := [each.name for each in results if each.cases is None]:
         return Finding("DatasetsValid", None, reasons.INSPECTING, ", ".join(waiting))
     return Finding(
@@ -413,12 +423,21 @@ class PolicyReconciler:
         running = (
             caches.site_jobs.get((job.namespace, job.owner)) for job in caches.trainers.values() if not job.ended
         )
+        before = last_results(policy)
+        reported = {each.basis: each.message or "" for each in before.values()}
+        pods = {
+            job.uid: [
+                with_events(pod, caches.pod_events.of((job.namespace, pod.name)), reported.get(job.basis, ""))
+                for pod in caches.inspection_pods.of(job.uid)
+            ]
+            for job in jobs
+        }
         return ObservedDatasets(
             datasets=spec.datasets,
             inspect=policy.inspect,
-            before=last_results(policy),
+            before=before,
             jobs=jobs,
-            pods={job.uid: caches.inspection_pods.of(job.uid) for job in jobs},
+            pods=pods,
             not_created={uid: found[-1].message for uid, found in refusals.items() if found},
             in_use=frozenset(job.spec["dataset"] for job in running if job is not None),
             now=self._now(),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fedward_operator import conditions, naming, reasons
+from fedward_operator import conditions, naming, reasons, waiting
 from fedward_operator.api.job import MUTABLE_OF_SITE_JOB
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
@@ -54,6 +54,8 @@ def _message_for_hub(condition: Mapping[str, Any], verdict: Mapping[str, Any]) -
         return WITHOUT_SLOT[reason]  # without the names of the other jobs
     if reason == reasons.NETWORK_POLICY_OPEN:
         return f"the hospital has to correct a network policy first; {_WITHHELD}"
+    if reason in waiting.REASONS and (cause := waiting.cause_of(message)):
+        return f"{cause.sentence}; {_WITHHELD}"
     # The admission rules write their messages for the researcher, from the job and the policy alone.
     if not message or message == verdict.get("message") or reason in _FIXED_SENTENCES:
         return message

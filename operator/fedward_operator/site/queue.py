@@ -11,16 +11,11 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
-from fedward_operator import conditions, reasons
+from fedward_operator import conditions, reasons, waiting
 from fedward_operator.api.turn import Demand, Turn
 
 _PATIENCE = timedelta(minutes=3)
-"""How long a trainer that cannot run because of a problem may keep other jobs waiting."""
-_PATIENCE_STARTING = timedelta(minutes=15)
-"""How long a starting trainer without a known problem may keep other jobs waiting.
-
-Pulling a large image takes long, and a failing mount looks the same.
-"""
+"""How long a trainer with a fault may keep other jobs waiting. Waiting for a node, a volume or a pull is no fault."""
 _LEVELS = {Demand.FINISHING: 0, Demand.NEEDED: 1, Demand.STANDBY: 2}
 
 
@@ -92,7 +87,7 @@ def patience_left_s(status: Mapping[str, Any], now: datetime) -> float | None:
     since = conditions.read_time(status.get("stalledSince"))
     if since is None:
         return None
-    patience = _PATIENCE_STARTING if status.get("state") == reasons.STARTING else _PATIENCE
+    patience = waiting.PATIENCE if status.get("state") in waiting.ON_ITS_WAY else _PATIENCE
     return (since + patience - now).total_seconds()
 
 

@@ -18,7 +18,7 @@ from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
-from fedward_operator.pods import Problem, explain_refusal, find_stranded
+from fedward_operator.pods import Problem, explain_refusal, find_stranded, with_events
 from fedward_operator.site import resources
 from fedward_operator.site.admission import (
     Admitted,
@@ -215,7 +215,13 @@ class SiteJobReconciler:
             verdict=self._admit(job, spec, policy, now),
             is_selected=place.reason is None,
             trainer=trainer,
-            pods=[pod for pod in caches.pods.of(job.name) if pod.attempt == spec.attempt],
+            pods=[
+                with_events(
+                    pod, caches.pod_events.of((self._settings.namespace, pod.name)), job.status.get("message", "")
+                )
+                for pod in caches.pods.of(job.name)
+                if pod.attempt == spec.attempt
+            ],
             not_created=refusals[-1].message if refusals else None,
             refused=refused,
             now=now,

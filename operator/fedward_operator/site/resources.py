@@ -16,15 +16,16 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fedward_operator import naming
 from fedward_operator.api.common import parse_quantity
-from fedward_operator.api.job import SiteJobSpec, Toleration
-from fedward_operator.api.policy import Dataset, GpuAllocation, SitePolicySpec, StateVolume, Volume
+from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.api.policy import Dataset, SitePolicySpec, StateVolume, Volume
 from fedward_operator.conditions import show_time
 from fedward_operator.kube import kinds
 from fedward_operator.pods import TMP, failure_policy, isolation_check, mount, restricted_container, restricted_pod
-from fedward_operator.site.admission import Admitted, find_approval, gpu_resource
+from fedward_operator.site.admission import Admitted, find_approval
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.decide import FRESH_POD, restarts_of
 from fedward_operator.site.isolation import INSPECTION, TRAINER, gateway_rule
+from fedward_operator.site.placement import place
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.cohort import KEY_FILE, key_id
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
@@ -300,33 +301,11 @@ def _trainer_pod(
         "dnsPolicy": "None",
         "dnsConfig": {"nameservers": ["127.0.0.1"]},
         "terminationGracePeriodSeconds": _CHECKPOINT_S,
-        **_placement(admitted.node_selector or {}, admitted.tolerations),
     }
     classes = {"runtimeClassName": admitted.runtime_class_name, "priorityClassName": admitted.priority_class_name}
     pod["spec"] |= {name: value for name, value in classes.items() if value}
-    _prefer_node_of_claim(pod, admitted.volume)
+    place(pod, policy, admitted.volume, admitted.node_selector, admitted.tolerations)
     return pod
-
-
-def _prefer_node_of_claim(pod: Manifest, volume: Volume) -> None:
-    """Place a pod beside others that read the same claim: a ReadWriteOnce volume attaches to one node at a time."""
-    if volume.persistent_volume_claim is None:
-        return
-    # A claim's name can be too long for a label.
-    label = {naming.LABEL_CLAIM: hashlib.sha256(volume.persistent_volume_claim.claim_name.encode()).hexdigest()[:32]}
-    term = {"labelSelector": {"matchLabels": label}, "topologyKey": "kubernetes.io/hostname"}
-    preference = {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}]}
-    pod["metadata"]["labels"] |= label
-    pod["spec"]["affinity"] = {**(pod["spec"].get("affinity") or {}), "podAffinity": preference}
-
-
-def _placement(node_selector: Mapping[str, str], tolerations: Sequence[Toleration]) -> Manifest:
-    """Return the `nodeSelector` and `tolerations` of a pod that reads patient data.
-
-    The chart's own node settings are not used, because they are meant for the operator and the gateway.
-    """
-    dumped = [each.model_dump(by_alias=True, exclude_none=True) for each in tolerations]
-    return {"nodeSelector": dict(node_selector), "tolerations": dumped}
 
 
 def _environment(admitted: Admitted, policy: SitePolicySpec, claim: StateVolume | None) -> Iterator[Manifest]:
@@ -401,13 +380,7 @@ def inspection_job(
         volumes=volumes,
         supplemental_groups=dataset.supplemental_groups,
     )
-    # On the nodes of trainers: a hostPath may not exist on others.
-    gpus = policy.gpus or GpuAllocation()
-    # Clusters add these tolerations only to pods that request the resource.
-    taints = sorted({gpus.resource, gpu_resource(gpus)}) if policy.gpus else []
-    automatic = [Toleration(key=key, operator="Exists", effect="NoSchedule") for key in taints]
-    pod["spec"] |= _placement(gpus.node_selector, (*gpus.tolerations, *automatic))
-    _prefer_node_of_claim(pod, dataset.volume)
+    place(pod, policy, dataset.volume)
     spec = {
         "backoffLimit": 2,
         "activeDeadlineSeconds": 4 * 3600,  # some ten thousand cases

@@ -106,7 +106,11 @@ PROBLEMS = {
     "a node that does not respond": (status(RUNNING, **LOST), "NodeLost", "Node n1"),
     "an unknown phase": ({"phase": "Unknown"}, "NodeLost", "does not respond"),
     "no free GPU": (unschedulable(NO_GPU), "GpuUnschedulable", "3 Insufficient nvidia.com/gpu"),
-    "no free memory": (unschedulable("3 Insufficient memory. preemption: no"), "Unschedulable", "Insufficient memory"),
+    "no free memory": (
+        unschedulable("3 Insufficient memory. preemption: no"),
+        "InsufficientMemory",
+        "Insufficient memory",
+    ),
     "no huge pages": (unschedulable("1 Insufficient hugepages-2Mi, 1 Insufficient cpu."), "Unschedulable", "hugepages"),
     "an unbound claim": (unschedulable("unbound immediate PersistentVolumeClaims."), "VolumePending", "unbound"),
     "a volume elsewhere": (unschedulable("3 node(s) had volume node affinity conflict."), "VolumePending", "conflict"),

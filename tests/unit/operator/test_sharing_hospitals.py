@@ -246,6 +246,8 @@ def test_a_job_whose_pod_cannot_be_scheduled_frees_both_hospitals_within_minutes
     for site in (NORTH, SOUTH):
         world.submit(site, [site], rounds=1, minutes=60)
     world.run(6)
+    assert (world.trainers(NORTH), world.trainers(SOUTH)) == (["broken"], [SOUTH]), "its pool may be adding a node"
+    world.run(12)
     assert (world.trainers(NORTH), world.trainers(SOUTH)) == ([NORTH], [SOUTH])
     assert world.jobs["broken"].parts[NORTH].status["requeued"]["reason"] == "Unschedulable"
     world.run(62)

@@ -37,13 +37,12 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Problem
+      type: string
+      jsonPath: .status.problem
     - name: Quorum
       type: string
       jsonPath: .status.conditions[?(@.type=="QuorumMet")].status
-      priority: 1
-    - name: Degraded
-      type: string
-      jsonPath: .status.conditions[?(@.type=="Degraded")].reason
       priority: 1
     - name: Attempt
       type: string
@@ -1300,6 +1299,10 @@ spec:
                 type: string
                 description: Reason of the condition Running
                 default: Pending
+                pattern: ^[A-Za-z]{1,64}$
+              problem:
+                type: string
+                description: Reason of the condition Degraded, while that is true
                 pattern: ^[A-Za-z]{1,64}$
               stalledSince:
                 type: string

@@ -380,9 +380,14 @@ spec:
                 items:
                   type: string
                   pattern: ^[-A-Za-z0-9._:/@*]{1,512}$
-              allowedTolerations:
+              nodeSelector:
+                type: object
+                description: Labels of the nodes for trainers and inspections. A change restarts running trainers
+                maxProperties: 64
+                x-kubernetes-preserve-unknown-fields: true
+              tolerations:
                 type: array
-                description: Tolerations that a job may request besides those of its GPUs; any if left out, none if empty
+                description: Taints that trainers and inspections tolerate. A change restarts running trainers
                 maxItems: 16
                 items:
                   type: object
@@ -412,6 +417,33 @@ spec:
                       - NoSchedule
                       - PreferNoSchedule
                       - NoExecute
+              allowedTolerations:
+                type: array
+                description: Tolerations that a job may request besides the policy's own; any if left out, none if empty
+                maxItems: 16
+                items:
+                  type: object
+                  description: A Kubernetes toleration.
+                  properties:
+                    key:
+                      type: string
+                      description: Key of the taint; any if left out
+                      pattern: ^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$
+                      maxLength: 317
+                    operator:
+                      type: string
+                      description: Whether value must match
+                      default: Equal
+                      enum: *id001
+                    value:
+                      type: string
+                      description: Value of the taint
+                      default: ''
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
+                    effect:
+                      type: string
+                      description: Effect of the taint; any if left out
+                      enum: *id002
               gpus:
                 type: object
                 description: GPUs for each trainer; none if left out
@@ -434,12 +466,12 @@ spec:
                     maximum: 16
                   nodeSelector:
                     type: object
-                    description: Labels that the node must have
+                    description: Added to the policy's nodeSelector, also for pods without a GPU
                     maxProperties: 64
                     x-kubernetes-preserve-unknown-fields: true
                   tolerations:
                     type: array
-                    description: Tolerated taints
+                    description: Added to the policy's tolerations, also for pods without a GPU
                     default: []
                     maxItems: 16
                     items:
@@ -479,7 +511,7 @@ spec:
                 default: false
               limits:
                 type: object
-                description: Maximum resources of one trainer
+                description: Maximum resources of one trainer; reserved in full unless its job requests less
                 default: {}
                 properties:
                   cpu:

@@ -78,6 +78,7 @@ class FederatedJobStatus(Resource):
     progress: str = Field("", max_length=32, description="Current and total rounds: 7/30")
     participation: str = Field("", max_length=32, description="Participating and selected sites: 3/4")
     state: CamelCase = Field(reasons.PENDING, description="Reason of the condition Running")
+    problem: CamelCase | None = Field(None, description="Reason of the condition Degraded, while that is true")
     stalled_since: Timestamp | None = Field(None, description="Since when too few trainers run for the job to advance")
     queue_position: int | None = Field(
         None, ge=1, description="Its worst place in the queue of a site, while it waits for a slot"

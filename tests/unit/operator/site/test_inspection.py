@@ -128,19 +128,25 @@ def test_a_failed_inspection_has_a_reason_and_no_counts(ago, failure, pods, reas
 
 
 UNSCHEDULABLE = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "Insufficient cpu"}
+NO_CLAIM = UNSCHEDULABLE | {"message": 'persistentvolumeclaim "scans" not found'}
 
 
 @pytest.mark.parametrize(
     ("created", "pods", "not_created", "reason"),
     [
         (10, [pod()], None, None),
-        (301, [pod()], None, None),
-        (301, [pod(phase="Pending")], None, "NotStarted"),
-        (10, [pod(phase="Pending", conditions=[UNSCHEDULABLE])], None, "Unschedulable"),
+        (901, [pod()], None, None),
+        (899, [pod(phase="Pending")], None, None),
+        (901, [pod(phase="Pending")], None, "NotStarted"),
+        (899, [pod(phase="Pending", conditions=[UNSCHEDULABLE])], None, None),
+        (901, [pod(phase="Pending", conditions=[UNSCHEDULABLE])], None, "InsufficientCpu"),
+        (10, [pod(phase="Pending", conditions=[NO_CLAIM])], None, "VolumePending"),
+        (901, [replace(crashed(code=143), deleting=True)], None, None),
         (10, [], "exceeded quota: pods", "QuotaExceeded"),
     ],
 )
 def test_an_inspection_that_does_not_start_has_a_reason_and_the_last_counts(created, pods, not_created, reason):
+    pods = [replace(each, created=at(seconds=created)) for each in pods]
     decision = decide(seen([counted(hours=25)], [job(created=created)], pods, not_created=not_created))
     assert (decision.results[0].cases, decision.results[0].reason) == (9, reason)
 

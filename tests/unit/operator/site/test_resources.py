@@ -221,3 +221,18 @@ def test_a_new_bandwidth_restarts_the_trainer_with_a_token_that_contains_it():
     secret = resources.token_secret(OWNER, JOB, rules, "0" * 32, key, SETTINGS, NOW)
     found = verify(base64.b64decode(secret["data"]["job-token"]), key.public_key(), NOW, SETTINGS.site)
     assert (found.bandwidth.upload_mbps, found.bandwidth.download_mbps) == (20, None)
+
+
+NODES = {"nodeSelector": {"pool": "research"}, "tolerations": [{"key": "research", "operator": "Exists"}]}
+
+
+@pytest.mark.parametrize(
+    "rules", [{"gpus": NODES}, {"gpus": {}, **NODES}, {"gpus": None, "cpuFallback": True, **NODES}]
+)
+@pytest.mark.parametrize("gpus", [0, 1])
+def test_trainers_with_and_without_a_gpu_are_placed_like_inspections(rules, gpus):
+    job, spec = site_job(resources={"gpu": {"count": gpus}}), policy(**rules)
+    manifest = resources.trainer_job(OWNER, job, admit(job, spec, "image", None, NOW), spec, "0" * 32, SETTINGS)
+    taints = ["research"] if rules["gpus"] is None else ["research", "nvidia.com/gpu"]
+    for pod in (manifest["spec"]["template"]["spec"], inspection(**rules)):
+        assert (pod["nodeSelector"], [each["key"] for each in pod["tolerations"]]) == (NODES["nodeSelector"], taints)
