@@ -1,6 +1,8 @@
 # Everything runs in .venv, which `make setup` fills from the locked, hashed requirements.
 PYTHON ?= python3
-SLOWEST ?= 10
+SLOWEST ?= 0
+# tests/conftest.py counts them from cores and memory.
+WORKERS ?= auto
 COMPILE ?= --compile-bytecode
 VENV   := .venv
 BIN    := $(VENV)/bin
@@ -17,6 +19,8 @@ LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
 # Collecting all tests imports torch and much else, in each worker.
 marked = $$(grep -rl --include='test_*.py' 'mark\.$(1)' tests | LC_ALL=C sort)
+# Show a check's output only if it fails. The option --quiet of mkdocs would also turn off --strict.
+quietly = output=$$({ $(1); } 2>&1) && echo "$@: passed" || { printf '%s\n' "$$output"; exit 1; }
 # Tests start thousands of interpreters, and each would compile Fedward again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -69,25 +73,24 @@ test: lint imports ## every check, and the unit and process tests; needs no Kube
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports docs
 lint: setup
-	@$(BIN)/ruff check .
-	@$(BIN)/ruff format --check .
+	@$(call quietly,$(BIN)/ruff check . && $(BIN)/ruff format --check .)
 types: setup
-	@$(BIN)/mypy
+	@$(call quietly,$(BIN)/mypy)
 imports: setup
-	@$(BIN)/lint-imports
+	@$(call quietly,$(BIN)/lint-imports)
 unit-and-process: setup
-	@$(PYTEST) -n 2 $(BY_FILE) --skipped=$(SKIPPED) -m 'not extended' $(NO_CLUSTERS)
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief --skipped=$(SKIPPED) -m 'not extended' $(NO_CLUSTERS)
 unit: setup
-	@$(PYTEST) -n 2 $(BY_FILE) -rfEs -m 'not process and not extended' $(NO_CLUSTERS)
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) -rfEs -m 'not process and not extended' $(NO_CLUSTERS)
 process: setup
-	@$(PYTEST) -n 2 $(BY_FILE) -rfEs -m 'process and not extended' $(call marked,process)
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) -rfEs -m 'process and not extended' $(call marked,process)
 # These tests often wait for timers, so a third worker keeps both cores busy.
 cluster: setup  ## operators, charts and commands against a real API server (after `make kube`)
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and not thorough' tests/cluster
 extended: setup ## runs of earlier releases, the examples, and simulations of the coverage of intervals
-	@$(PYTEST) -n 2 -rfEs -m 'extended and not thorough' $(call marked,extended)
+	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended and not thorough' $(call marked,extended)
 extended-all: setup ## the same, and mixed federations with the oldest releases
-	@$(PYTEST) -n 2 -rfEs -m extended $(call marked,extended)
+	@$(PYTEST) -n $(WORKERS) -rfEs -m extended $(call marked,extended)
 kueue: setup    ## test trainers behind the Kueue in FEDWARD_TEST_KUEUE (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
@@ -122,7 +125,7 @@ cluster-demo-down: setup ## end it
 	@$(BIN)/python -m hack.federation.demo down
 
 docs: setup     ## build the documentation into out/site
-	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --site-dir out/site
+	@$(call quietly,NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --site-dir out/site)
 
 pictures: setup demo ## draw the pictures of the README and the first tutorial again; takes Chromium
 	@rm -rf out/pictures

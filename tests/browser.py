@@ -85,7 +85,9 @@ def open_tab(profile):
     """Start Chromium with an empty folder for its profile."""
     as_root = ["--no-sandbox"] if os.geteuid() == 0 else []  # Chromium has no sandbox for root
     command = [CHROMIUM, *_FLAGS, *as_root, f"--user-data-dir={profile}", "about:blank"]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+    # Chromium puts a socket into TMPDIR, and does not start if its path is too long.
+    environment = {name: value for name, value in os.environ.items() if name != "TMPDIR"}
+    with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE, text=True) as process:
         try:
             address = next((line.split()[-1] for line in process.stderr if line.startswith("DevTools listening")), "")
             assert address, "Chromium did not start"

@@ -1,16 +1,17 @@
 """Settings for all tests, and what happens when one is skipped."""
 
 import gc
+import multiprocessing
 import os
 import re
 import runpy
+import sys
 from collections import Counter
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
 
-pytest_plugins = ["tests.timing"]
+pytest_plugins = ["tests.brief", "tests.properties", "tests.timing"]
 
 STARTUP = Path(__file__).with_name("startup")
 if str(STARTUP) not in os.environ.get("PYTHONPATH", ""):  # a worker has inherited it
@@ -18,13 +19,19 @@ if str(STARTUP) not in os.environ.get("PYTHONPATH", ""):  # a worker has inherit
     runpy.run_path(str(STARTUP / "sitecustomize.py"))
 # Kubernetes, helm and Go's other programs then take more memory, and less CPU time.
 os.environ.setdefault("GOGC", "400")
+# A card changes plans, precision and the last bits of results.
+if os.environ.get("FEDWARD_TEST_GPU") != "1":
+    os.environ["CUDA_VISIBLE_DEVICES"] = "-1"
+# Tests run training programs in their own process, so they start loaders as `python -m fedward` does.
+if sys.version_info >= (3, 14) and sys.platform == "linux":
+    multiprocessing.set_start_method("fork", force=True)
 
-# A time limit for a single example fails on a busy machine.
-settings.register_profile("fedward", deadline=None)
-settings.load_profile("fedward")
-
-OPTIONAL = re.compile("FEDWARD_TEST_(DATA|K3S|KUEUE)|GPU|IPv6")
+OPTIONAL = re.compile("FEDWARD_TEST_(DATA|K3S|KUEUE)|GPU|IPv6|^needs Linux$")
 """Reasons to skip a test that no target of the Makefile can remove."""
+WORKER_BYTES = 3 * 2**30
+"""The memory for a worker, its fork servers and the processes of one run."""
+MOST_WORKERS = 8
+"""Each worker collects all tests and starts its own servers, so more of them gain little."""
 
 
 @pytest.fixture(scope="session")
@@ -40,11 +47,27 @@ def pytest_addoption(parser):
     parser.addoption("--skipped", type=Path, metavar="FILE", help="write how many tests were skipped, and why")
 
 
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers():
+    """Give `-n auto` a worker for each core, as far as the memory allows."""
+    from fedward_cli.jobs.machine import cores
+    from fedward_imaging.memory import available_memory
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("OMP_NUM_THREADS", raising=False)  # the Makefile sets it for the threads of each worker
+        return max(1, min(cores(), available_memory() // WORKER_BYTES, MOST_WORKERS))
+
+
 def pytest_collection_modifyitems(config, items):
     # The upgrade test needs clusters on which no other test has installed anything.
     if config.option.markexpr != "upgrade":
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("upgrade")])
         items[:] = [item for item in items if not item.get_closest_marker("upgrade")]
+
+
+def pytest_itemcollected(item):
+    if sys.platform != "linux" and item.get_closest_marker("linux"):
+        item.add_marker(pytest.mark.skip(reason="needs Linux"))
 
 
 def pytest_collection_finish():

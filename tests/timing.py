@@ -41,16 +41,19 @@ class Timing:
         self._tests = defaultdict(Cost)
         self._files = defaultdict(Cost)
         self._cpu_before = 0.0
+        self._with_running = False
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_protocol(self, item):
-        self._cpu_before = cpu_seconds(item)
+    def pytest_runtest_protocol(self, item, nextitem):
+        # The last test ends the session's servers, whose whole time would otherwise count for it.
+        self._with_running = nextitem is None or has_servers(item)
+        self._cpu_before = cpu_seconds(self._with_running)
         return (yield)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item, call):
         if call.when == "teardown":
-            item.user_properties.append((_PROPERTY, max(0.0, cpu_seconds(item) - self._cpu_before)))
+            item.user_properties.append((_PROPERTY, max(0.0, cpu_seconds(self._with_running) - self._cpu_before)))
         return (yield)
 
     def pytest_runtest_logreport(self, report):
@@ -64,13 +67,20 @@ class Timing:
             terminalreporter.write_line("  wall s    CPU s")
             for name, cost in sorted(costs.items(), key=lambda each: -each[1].wall)[: self._count]:
                 terminalreporter.write_line(f"{cost.wall:8.1f} {cost.cpu:8.1f}  {name}")
+        wall = sum(cost.wall for cost in self._files.values())
+        cpu = sum(cost.cpu for cost in self._files.values())
+        terminalreporter.write_line(f"{wall:8.1f} {cpu:8.1f}  all tests, without their collection")
 
 
-def cpu_seconds(item):
+def has_servers(item):
+    return "share" in item.fixturenames or any(item.get_closest_marker(name) for name in _WITH_SERVERS)
+
+
+def cpu_seconds(with_running):
     """Return the CPU time of this process and its descendants so far. Containers are no descendants."""
     ended = os.times()
     seconds = time.process_time() + ended.children_user + ended.children_system
-    if any(item.get_closest_marker(name) for name in _WITH_SERVERS):
+    if with_running:
         seconds += cpu_seconds_of_running_descendants()
     return seconds
 

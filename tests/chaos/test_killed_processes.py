@@ -78,6 +78,7 @@ def test_secure_aggregation_gives_the_same_model_within_fixed_point_error(undist
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("FEDWARD_CHAOS_SEEDS", "2"))))
 @pytest.mark.parametrize("kind", VICTIMS)
+@pytest.mark.linux
 def test_a_killed_process_changes_nothing_in_the_result(tmp_path, undisturbed, kind, seed):
     is_secure = seed % 2
     killer = Killer(tmp_path / "out", VICTIMS[kind], seed)

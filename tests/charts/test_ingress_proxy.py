@@ -90,6 +90,7 @@ def test_a_given_resolver_replaces_that_of_the_pod() -> None:
     assert "resolver 192.0.2.53 " in of_kind(manifests, "ConfigMap")["fedward-ingress-proxy"]["data"]["nginx.conf"]
 
 
+@pytest.mark.linux
 def test_one_public_address_cannot_keep_others_out(proxy: tuple[int, DnsServer]) -> None:
     with contextlib.ExitStack() as stack:
 

@@ -135,6 +135,7 @@ def test_a_run_with_the_sparse_vector_technique_states_its_epsilon_as_no_guarant
     assert f"ε = {result.sites[0].spent_epsilon:.3g}," in finding.message
 
 
+@pytest.mark.linux
 def test_gateways_that_are_forks_of_one_server_add_different_noise(tmp_path: Path) -> None:
     settings = (*ONE_SITE, "rounds.count=1", "privacy.filters=[{name: gaussianNoise, maxNorm: 0.001, multiplier: 5}]")
     models = []
@@ -155,6 +156,7 @@ def test_a_completed_job_is_not_run_again(ran: tuple[Path, Result], tmp_path: Pa
     assert points_of(out / "tensorboard" / "north") == [0, 1, 2, 3]
 
 
+@pytest.mark.linux
 def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path) -> None:
     out = tmp_path / "out"
     settings = ("sites.names=[north, south]", "rounds.count=4", f"model.script.entry={PAUSING_PROGRAM.name}")

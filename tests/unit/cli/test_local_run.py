@@ -7,8 +7,9 @@ from datetime import UTC, datetime, timedelta
 import grpc
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.properties import SHARED_FIXTURES
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
@@ -122,7 +123,7 @@ def observations():
     return [*found, part(COUNT, "north", 0.8, 0), part(COUNT, "south", 0.6, 0), status("Completed")]
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=30)
+@settings(suppress_health_check=SHARED_FIXTURES, max_examples=30)
 @given(data=st.data())
 def test_each_record_is_written_once_despite_crashes_and_repetitions(data, tmp_path):
     for name in (METRICS, ROUNDS):

@@ -99,6 +99,7 @@ stopped.wait()
 
 
 @pytest.mark.parametrize("grace_s", [0.2, PATIENCE_S])
+@pytest.mark.linux
 async def test_a_process_that_ignores_sigterm_is_killed_with_its_children(tmp_path, grace_s):
     with Supervisor(0, pytest.fail, grace_s) as supervisor:
         task = asyncio.create_task(supervisor.keep(script(tmp_path, STUBBORN)))
@@ -113,6 +114,7 @@ async def test_a_process_that_ignores_sigterm_is_killed_with_its_children(tmp_pa
     await until(lambda: not any(map(is_alive, pids)))
 
 
+@pytest.mark.linux
 async def test_processes_end_with_a_killed_supervisor(tmp_path):
     child = script(tmp_path, STUBBORN)
     program = f"""

@@ -219,9 +219,7 @@ class Federation(RuleBasedStateMachine):
 
 
 TestFederation = Federation.TestCase
-TestFederation.settings = settings(
-    max_examples=12, stateful_step_count=30, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck)
-)
+TestFederation.settings = settings(max_examples=12, stateful_step_count=30, suppress_health_check=list(HealthCheck))
 
 NORTH, SOUTH = SITES[:2]
 

@@ -31,7 +31,7 @@ def test_that_ends_the_session(): ...
 """
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+@pytest.mark.linux
 def test_the_cpu_time_of_a_child_counts_once_for_the_test_that_caused_it(tmp_path):
     (tmp_path / "test_three.py").write_text(TESTS)
     environment = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(ROOT)}

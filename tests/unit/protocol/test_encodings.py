@@ -5,16 +5,17 @@ import sys
 
 import numpy as np
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from tests import releases
+from tests.properties import SHARED_FIXTURES
 
 from fedward_protocol.encodings.updates import check_finite, largest_update_nbytes, open_update, write_update
 from fedward_protocol.files import digest_file
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile, write_tensors
 
-seeded = settings(derandomize=True, max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture])
+same_folder = settings(max_examples=60, suppress_health_check=SHARED_FIXTURES)
 
 
 def normal(size, share=1.0, seed=0):
@@ -40,7 +41,7 @@ def pack(folder, tensors, encoding="fp32"):
     share=st.sampled_from([0, 0.001, 1 / 16, 0.3, 0.97, 1]),
     ends=st.tuples(st.floats(0, 1), st.floats(0, 1)),
 )
-@seeded
+@same_folder
 def test_any_range_is_read_back_within_the_error_of_its_encoding(tmp_path, encoding, size, share, ends):
     values = normal(size, share)
     update, _, _ = pack(tmp_path, {"a": normal(3), "w": values}, encoding)

@@ -24,13 +24,15 @@ FEDERATION = "fed.example"
 SERVER_NAME = "brain-tumour.research.fed.example"
 NOW = datetime.now(UTC)
 HOUR = timedelta(hours=1)
+DAY = timedelta(days=1)
+"""The lifetime of valid certificates. They date from the import, which can be hours before a test."""
 WHO, BIG = "/test/Who", "/test/Big"
 AUTHORITY = Authority.create(FEDERATION, NOW)
-SERVER = AUTHORITY.issue(Identity(FEDERATION, "job", "0b1c2d3e"), [SERVER_NAME], NOW, HOUR)
+SERVER = AUTHORITY.issue(Identity(FEDERATION, "job", "0b1c2d3e"), [SERVER_NAME], NOW, DAY)
 NORTH = Identity(FEDERATION, "site", "north")
 
 
-def site(authority=AUTHORITY, now=NOW, lifetime=HOUR):
+def site(authority=AUTHORITY, now=NOW, lifetime=DAY):
     return authority.issue(NORTH, [gateway_name("north", FEDERATION)], now, lifetime)
 
 
@@ -39,7 +41,7 @@ def with_names(authority, names):
     key = ec.generate_private_key(ec.SECP256R1())
     ca = x509.load_pem_x509_certificate(authority.ca_pem)
     certificate = (
-        x509.CertificateBuilder(ca.subject, x509.Name([]), key.public_key(), 1234, NOW - HOUR, NOW + HOUR)
+        x509.CertificateBuilder(ca.subject, x509.Name([]), key.public_key(), 1234, NOW - HOUR, NOW + DAY)
         .add_extension(x509.SubjectAlternativeName(names), critical=True)
         .sign(authority._key, hashes.SHA256())
     )
@@ -92,7 +94,7 @@ async def failure(port, trust, **arguments):
 )
 async def test_clients_are_identified_by_their_certificate(identity):
     async with server() as port:
-        client = AUTHORITY.issue(identity, [], NOW, HOUR)
+        client = AUTHORITY.issue(identity, [], NOW, DAY)
         assert (await call(port, client)).decode() == identity.uri
 
 
@@ -112,7 +114,7 @@ async def test_a_client_has_no_identity_where_certificates_are_not_required():
 @pytest.mark.parametrize(
     "client",
     [
-        site(now=NOW - 3 * HOUR),
+        site(now=NOW - 3 * HOUR, lifetime=HOUR),
         site(now=NOW + 24 * HOUR),
         Credentials(*(lambda c: (c.cert_pem, c.key_pem))(site(Authority.create(FEDERATION, NOW))), AUTHORITY.ca_pem),
     ],
@@ -144,8 +146,8 @@ async def test_a_valid_certificate_without_an_identity_is_refused(names):
 @pytest.mark.parametrize(
     "credentials",
     [
-        Authority.create(FEDERATION, NOW).issue(Identity(FEDERATION, "hub"), [SERVER_NAME], NOW, HOUR),
-        AUTHORITY.issue(Identity(FEDERATION, "hub"), ["other.research.fed.example"], NOW, HOUR),
+        Authority.create(FEDERATION, NOW).issue(Identity(FEDERATION, "hub"), [SERVER_NAME], NOW, DAY),
+        AUTHORITY.issue(Identity(FEDERATION, "hub"), ["other.research.fed.example"], NOW, DAY),
         AUTHORITY.issue(Identity(FEDERATION, "hub"), [SERVER_NAME], NOW - 3 * HOUR, HOUR),
     ],
     ids=["of a foreign authority", "by another name", "expired"],

@@ -10,8 +10,9 @@ import numpy as np
 import pytest
 import safetensors.numpy
 import zstandard
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.properties import SHARED_FIXTURES
 
 from fedward_protocol.files import digest_file
 from fedward_protocol.reasons import Reason, RefusedError
@@ -39,7 +40,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 names = st.text(st.characters(categories=["L", "N", "P", "S"]), min_size=1, max_size=12).filter("__metadata__".__ne__)
 shapes = st.lists(st.integers(0, 5), max_size=4).map(tuple)
 tables = st.dictionaries(names, shapes, min_size=1, max_size=8)
-same_folder = settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture])
+same_folder = settings(max_examples=30, suppress_health_check=SHARED_FIXTURES)
 
 RANDOM = np.random.default_rng(0)
 LARGE = {"a.big": RANDOM.normal(size=BLOCK + 17).astype(np.float32), "b": np.ones((2, 3), np.float32)}

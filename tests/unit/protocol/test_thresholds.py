@@ -69,7 +69,7 @@ def test_the_calibration_curve_is_that_of_the_pooled_cases():
     assert sum(point.cases for point in points) == 300
 
 
-@settings(max_examples=60, deadline=None, derandomize=True)
+@settings(max_examples=60)
 @given(
     scores=st.lists(st.floats(0, 1) | st.sampled_from([0, 0.3, 0.5, 1]), min_size=5, max_size=40),
     threshold=st.floats(0, 1) | st.sampled_from([0, 0.3, 0.5, 1]),

@@ -3,7 +3,7 @@
 import hashlib
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from fedward_protocol.reasons import Reason, RefusedError
@@ -14,7 +14,6 @@ DATA = bytes(range(256)) * 40
 DIGEST = hashlib.sha256(DATA).digest()
 
 
-@settings(deadline=None)  # each example waits for the disk
 @given(cuts=st.lists(st.integers(0, len(DATA)), max_size=8), restarts=st.sets(st.integers(0, 8)))
 def test_an_update_in_any_chunks_and_with_any_restarts_is_complete(tmp_path_factory, cuts, restarts):
     root = tmp_path_factory.mktemp("uploads")

@@ -174,6 +174,7 @@ def test_a_pacs_imports_once_its_address_and_its_formats_are_corrected(pacs, out
     assert_labels(out, EXPECTED)
 
 
+@pytest.mark.linux
 def test_wrong_options_for_a_pacs_are_explained_and_the_right_ones_import(pacs, orthanc, run, out, tmp_path):
     studies = ["--studies", orthanc.folder / "studies", "--retries=0"]
     address = f"https://127.0.0.1:{pacs.server_port}/dicom-web"
@@ -229,6 +230,7 @@ def import_over_http(run, tmp_path, monkeypatch):
         yield attempt
 
 
+@pytest.mark.linux
 def test_a_password_travels_over_plain_http_only_if_that_is_allowed(import_over_http):
     for is_redirected in (False, True):
         for options in ([], ["--allow-http-password"]):
@@ -238,6 +240,7 @@ def test_a_password_travels_over_plain_http_only_if_that_is_allowed(import_over_
 
 
 @pytest.mark.parametrize("version", ["0.5.0", None])
+@pytest.mark.linux
 def test_only_a_data_set_of_an_earlier_release_is_continued_with_a_password_over_plain_http(
     import_over_http, run, source, out, tmp_path, version
 ):

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs libgomp")
+pytestmark = pytest.mark.linux
 
 THEN_LOAD_LIBGOMP = """
 import contextlib, ctypes, importlib.util, pathlib

@@ -27,6 +27,7 @@ def cases_in(folder, plan):
 
 class TestBesideTheDevice:
     @pytest.mark.parametrize("shared_memory", ["ample", "small", "filling up"])
+    @pytest.mark.linux
     def test_all_batches_arrive_whatever_the_shared_memory(self, shared_memory, device, tmp_path, monkeypatch):
         import torch
 

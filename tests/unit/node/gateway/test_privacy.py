@@ -9,10 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy import stats
 from scipy.integrate import quad
+from tests.properties import SHARED_FIXTURES
 
 from fedward_node.gateway.accounting import Cost, gaussian_delta, gaussian_epsilon
 from fedward_node.gateway.keys import derive_key, load_key
@@ -136,7 +137,7 @@ def test_a_round_that_was_trained_again_with_other_noise_is_charged_again(ledger
     assert spent == [1.0, 1.5, 3.0, 3.5, 4.0]
 
 
-@settings(max_examples=25, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=25, suppress_health_check=SHARED_FIXTURES)
 @given(costs=st.lists(st.floats(0.01, 3.0), min_size=1, max_size=8), limit=st.floats(0.1, 8.0))
 def test_charges_never_exceed_the_budget(tmp_path, costs, limit):
     (tmp_path / "ledger.db").unlink(missing_ok=True)

@@ -6,6 +6,7 @@ import contextlib
 import importlib
 import json
 import socket
+import tempfile
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -43,18 +44,22 @@ def run(
         What the program submitted, after its description of the data.
     """
     state.mkdir(exist_ok=True)
-    with socket.socket(socket.AF_UNIX) as server, pytest.MonkeyPatch.context() as patch:
-        server.bind(str(state / "sock"))
+    with (
+        tempfile.TemporaryDirectory(prefix="fedward-") as folder,  # a socket needs a short path
+        socket.socket(socket.AF_UNIX) as server,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        address = f"{folder}/agent"
+        server.bind(address)
         server.listen()
         found: list[dict[str, Any]] = []
         connections: list[socket.socket] = [server]
         agent = threading.Thread(target=_serve, args=(connections, plan, model, state, tasks, react, found))
         agent.start()
-        job = Job(plan.model_dump(mode="json", by_alias=True), "north", (data,), state, socket=str(state / "sock"))
+        job = Job(plan.model_dump(mode="json", by_alias=True), "north", (data,), state, socket=address)
         try:
             _main(patch, job, state)
         finally:
-            (state / "sock").unlink()
             for each in connections:
                 with contextlib.suppress(OSError):
                     each.shutdown(socket.SHUT_RDWR)

@@ -4,6 +4,7 @@ import contextlib
 import io
 import json
 import logging
+import re
 import shutil
 import unicodedata
 from pathlib import Path
@@ -11,7 +12,7 @@ from pathlib import Path
 import nibabel
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from tests.unit.node.trainer import brats_folders as folders
 
@@ -421,14 +422,27 @@ def pattern(tmp_path_factory):
     return root
 
 
+def is_plain(name):
+    """Return whether a name has no meaning, such as a hidden file, a split, a layout's folder or a list of opt-outs.
+
+    Each word with a meaning has two Latin letters in a row, so this also leaves out those that are added later.
+    """
+    return not name.startswith(".") and not re.search("[a-z]{2}", name, re.IGNORECASE)
+
+
+def as_macos_compares(name):
+    return unicodedata.normalize("NFD", name).casefold()
+
+
 # What file systems take; "-" stands between a name and its suffix, and may stand in the name as well.
 FILE_NAMES = st.text(
-    st.characters(exclude_characters="/\0", exclude_categories=("Cs",)), min_size=1, max_size=40
-).filter(lambda name: not name.startswith(".") and len(name.encode()) < 200)
+    st.characters(exclude_characters="/\0", exclude_categories=("Cs", "Cn")), min_size=1, max_size=40
+).filter(lambda name: is_plain(name) and len(name.encode()) < 200)
 
 
 @settings(max_examples=20)
-@given(names=st.lists(FILE_NAMES, min_size=4, max_size=4, unique=True))
+@given(names=st.lists(FILE_NAMES, min_size=4, max_size=4, unique_by=as_macos_compares))
+@example(names=["Müller, Anna", "van der Berg-Smith", "O'Neill 1961", "patient_17"])
 def test_the_report_does_not_depend_on_names(pattern, tmp_path_factory, names):
     root = tmp_path_factory.mktemp("named")
     for index, name in enumerate(names):

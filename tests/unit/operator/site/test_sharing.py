@@ -109,7 +109,7 @@ def is_blocked_by_a_lock(process):
     return any("->" in line and f" {process.pid} " in line for line in Path("/proc/locks").read_text().splitlines())
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc/locks")
+@pytest.mark.linux
 @pytest.mark.parametrize(("is_killed", "expected"), [(False, "inspect --data /data --format auto"), (True, "")])
 def test_further_containers_wait_for_the_inspection_and_pass_on_its_parts(tmp_path, is_killed, expected):
     (tmp_path / "fedward_node").mkdir()

@@ -43,7 +43,7 @@ def test_the_rules_need_no_numpy():
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=40)
 @given(st.lists(st.text(min_size=1, max_size=64).filter("ignore".__ne__), min_size=1, unique=True))
 @example(["肝", "脾", "label_1", "label_1_1", "x" * 40 + "left", "x" * 40 + "right", "Läsion", "lasion", "1"])
 def test_labels_in_any_script_keep_a_region_and_their_value(labels):
