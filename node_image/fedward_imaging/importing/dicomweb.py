@@ -5,20 +5,24 @@ from __future__ import annotations
 import hashlib
 import io
 import logging
+import random
 import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 import requests
 from dicomweb_client.web import DICOMwebClient
 
+from fedward_imaging.dicom.documents import is_document, is_document_series
 from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_protocol.files import replacing
 
@@ -29,12 +33,22 @@ _PAGE = 200
 _CONNECTIONS = 4
 _TIMEOUT_SECONDS = (10, 120)
 _LONGEST_WAIT_SECONDS = 60
+_FAILURES_IN_A_ROW = 3
+"""After so many failed studies, the PACS is tested for an outage, and retries are brief until a file arrives."""
+_BRIEF_WAIT_SECONDS = 1
+_PROBED_STUDIES = 3
+_NO_STUDY = "2.25.1"
+"""A valid UID that no study has. A search for it tests the PACS without depending on any study."""
+_MOST_RENEWALS = 3
 _TRANSIENT = frozenset({408, 429, 500, 502, 503, 504})
 _SERIES_UID = "0020000E"
 _INSTANCE_UID = "00080018"
+_MODALITY = "00080060"
+_SOP_CLASS = "00080016"
 _INSTANCE_COUNT = "00201208"
 _SERIES_INSTANCE_COUNT = "00201209"
 _EXPORT = "ask the PACS's administrator, or export the studies as files"
+_NOT_DOWNLOADED = "reports, plans, videos and other objects that are no scans, which were not downloaded"
 _REMEDIES = {
     403: "check --token-file and its rights",
     404: "check the address, which often ends in /dicom-web",
@@ -44,6 +58,25 @@ _REMEDIES = {
 
 class _StudyError(Exception):
     """One study cannot be downloaded; the import goes on with the others."""
+
+    series = ""
+    """The UID of the series whose file failed, if the study could be listed."""
+
+
+class _UnavailableError(_StudyError):
+    """A request has failed in a way that an outage of the whole PACS would also explain."""
+
+
+class _DisconnectedError(_UnavailableError):
+    """A connection was refused or closed without a response."""
+
+
+class _Series(NamedTuple):
+    """A series as the PACS lists it. `files` is 0 if it states no number."""
+
+    uid: str
+    modality: str
+    files: int
 
 
 class _PasswordGuard(requests.adapters.HTTPAdapter):  # type: ignore[misc]
@@ -89,6 +122,7 @@ class Pacs:
         self._token = token
         self._ca_file = ca_file
         self._retries = retries
+        self._failures = 0
         self._of_thread = threading.local()
         logging.getLogger("dicomweb_client").setLevel(logging.ERROR)  # it warns of each further page
         if self.exposes_password:
@@ -105,21 +139,51 @@ class Pacs:
         """Download the studies' files that `folder` lacks, and yield the paths of each study that is complete.
 
         An incomplete study is reported and skipped: without its last slices or a SEG, it would import without error and
-        be wrong.
+        be wrong. Reports and other objects that no import can use are not downloaded.
+
+        Raises:
+            CannotImportError: the PACS refuses access, or is down.
         """
         folder.mkdir(0o700, parents=True, exist_ok=True)
         with ThreadPoolExecutor(_CONNECTIONS) as threads:
-            for study in studies:
+            for done, study in enumerate(studies, 1):
                 try:
-                    files = list(threads.map(partial(self._fetch, folder, study), self._instances(study)))
+                    files = list(threads.map(partial(self._fetch, folder, study), self._instances(study, report)))
                 except _StudyError as error:
-                    report.problems.add(f"study {study}", str(error))
+                    if isinstance(error, _UnavailableError):
+                        self._failures += 1
+                        self._stop_if_down(error, studies[done:])
+                    report.problems.add(_place(study, error.series), str(error))
                 else:
+                    self._failures = 0
                     yield from files
                 progress("downloading studies", len(studies))
 
-    def _instances(self, study: str) -> list[tuple[str, str]]:
-        """Return the (series UID, instance UID) of each file of a study, or raise if the PACS lists only some.
+    def _stop_if_down(self, error: _UnavailableError, remaining: Sequence[str]) -> None:
+        """Raise a CannotImportError if a study's failure is due to the whole PACS."""
+        if isinstance(error, _DisconnectedError):
+            if not self._responds(remaining):
+                raise CannotImportError(
+                    f"{self._url} cannot be reached; check the address, and run again to resume. If the PACS has no "
+                    "DICOMweb, export the studies as files, or send them to an Orthanc"
+                ) from error
+        elif remaining and self._failures >= _FAILURES_IN_A_ROW and not self._responds(remaining):
+            raise CannotImportError(f"{self._url} seems to be down, since every search fails: {error}") from error
+
+    def _responds(self, remaining: Sequence[str]) -> bool:
+        """Return whether any of a few searches works. They differ between runs, so no study can block every run."""
+        for study in (_NO_STUDY, *random.sample(remaining, min(len(remaining), _PROBED_STUDIES))):
+            try:
+                self._request(partial(_count_instances, study), may_retry=False)
+            except _UnavailableError:
+                continue
+            except _StudyError:
+                pass  # a refusal is a response too
+            return True
+        return False
+
+    def _instances(self, study: str, report: ImportReport) -> list[tuple[str, str]]:
+        """Return the (series UID, instance UID) of each usable file of a study, or raise if the PACS lists only some.
 
         Only the searches that the DICOMweb standard (PS3.18) requires of every server are used.
         """
@@ -127,16 +191,37 @@ class Pacs:
         series, is_whole = self._all_pages(partial(_list_series, study)) if expected is not None else (set(), True)
         if not series:
             raise _StudyError("the PACS has no such study; check its Study Instance UID")
-        found: set[tuple[str, str]] = set()
+        usable: set[tuple[str, str]] = set()
+        counts: dict[str, int] = {}
         is_short = False
-        for uid, stated in series:
+        for uid, modality, stated in series:
+            if is_document_series(modality):
+                report.unused.add(_place(study, uid), _NOT_DOWNLOADED)
+                counts[uid] = stated or self._count_documents(study, uid)
+                if not counts[uid]:
+                    expected = 0  # the study's total includes an unknown number of documents
+                continue
             instances, has_ended = self._all_pages(partial(_list_instances, study, uid))
-            found.update((uid, instance) for instance in instances)
+            for instance, sop_class in instances:
+                if is_document(sop_class):
+                    report.unused.add(_place(study, uid), _NOT_DOWNLOADED)
+                else:
+                    usable.add((uid, instance))
+            counts[uid] = len(instances)
             is_short = is_short or len(instances) < stated
             is_whole = is_whole and (has_ended or stated > 0)
-        if not found or is_short or len(found) < (expected or 0) or not (is_whole or expected):
+        listed = sum(counts.values())
+        if not listed or is_short or listed < (expected or 0) or not (is_whole or expected):
             raise _StudyError("the PACS does not list a study in full; raise its limit on results, or export files")
-        return sorted(found)
+        return sorted(usable)
+
+    def _count_documents(self, study: str, series: str) -> int:
+        """Return the number of files in a series that is not downloaded, or 0 if the PACS does not list them."""
+        try:
+            instances, _ = self._all_pages(partial(_list_instances, study, series))
+        except _StudyError:
+            return 0
+        return len(instances)
 
     def _all_pages(self, search: Callable[[int, DICOMwebClient], list[T]]) -> tuple[set[T], bool]:
         """Return all results of a search, and whether an empty page confirmed their end.
@@ -156,20 +241,29 @@ class Pacs:
         name = hashlib.sha256(ascii((self._url, uids)).encode()).hexdigest()[:32]
         path = folder / study / f"{name}.dcm"
         if not path.exists():
-            content = self._request(partial(_retrieve, study, *uids))
+            try:
+                content = self._request(partial(_retrieve, study, *uids))
+            except _StudyError as error:
+                error.series = uids[0]
+                raise
+            self._failures = 0
             with replacing(path, 0o600) as file:
                 file.write(content)
         return path
 
-    def _request(self, call: Callable[[DICOMwebClient], T]) -> T:
+    def _request(self, call: Callable[[DICOMwebClient], T], *, may_retry: bool = True) -> T:
         """Make a request, with retries. The library's own retries miss a response that breaks off."""
         attempt = 0
+        renewals = 0
         while True:
             try:
                 return call(self._client())
             except requests.RequestException as error:
-                wait = _wait_after(error, attempt)
-                if wait is None or attempt == self._retries:
+                if renewals < _MOST_RENEWALS and self._has_newer_token(error):
+                    renewals += 1
+                    continue
+                wait = _wait_after(error, attempt) if may_retry else None
+                if wait is None or attempt == self._retries or not self._is_worth_waiting(error, wait):
                     raise self._explain(error) from error
             except CannotImportError:
                 raise
@@ -177,6 +271,17 @@ class Pacs:
                 raise self._explain(error) from error
             time.sleep(wait)
             attempt += 1
+
+    def _has_newer_token(self, error: Any) -> bool:
+        """Return whether a request was refused for a token that has been replaced since."""
+        if self._token is None or _status_of(error) != HTTPStatus.UNAUTHORIZED:
+            return False
+        return error.response.request.headers.get("Authorization") not in (None, f"Bearer {self._token()}")
+
+    def _is_worth_waiting(self, error: Exception, seconds: float) -> bool:
+        """Return whether to wait for a retry. An archive that is offline must not cost minutes for each study."""
+        is_throttled = _status_of(error) == HTTPStatus.TOO_MANY_REQUESTS
+        return is_throttled or self._failures < _FAILURES_IN_A_ROW or seconds <= _BRIEF_WAIT_SECONDS
 
     def _client(self) -> DICOMwebClient:
         if not hasattr(self._of_thread, "client"):
@@ -195,18 +300,29 @@ class Pacs:
         if isinstance(error, requests.exceptions.SSLError):
             return CannotImportError(f"TLS with {self._url} failed; check the host's name, and give its --ca-file")
         if isinstance(error, requests.ConnectionError):
-            return CannotImportError(
-                f"{self._url} cannot be reached; check the address, and run again to resume. If the PACS has no "
-                "DICOMweb, export the studies as files, or send them to an Orthanc"
-            )
+            return _DisconnectedError("the PACS closes the connection; run again to resume")
+        if isinstance(error, requests.Timeout):
+            return _UnavailableError("the PACS does not respond in time; run again to resume")
         if not isinstance(error, requests.HTTPError):
             kind = type(error).__name__
             return _StudyError(f"a response is incomplete or no DICOMweb ({kind}); check the address, and run again")
         status = error.response.status_code
         if status == HTTPStatus.UNAUTHORIZED:
-            return CannotImportError(f"{self._url} refuses access (HTTP 401); give a valid token in --token-file")
-        remedy = "run again to resume" if status in _TRANSIENT else _REMEDIES.get(status, _EXPORT)
-        return _StudyError(f"the PACS responds with HTTP {status}; {remedy}")
+            return CannotImportError(
+                f"{self._url} refuses access (HTTP 401); give either a valid token in --token-file, or a password in "
+                f"~/.netrc, as in: machine {urlsplit(self._url).hostname} login NAME password PASSWORD"
+            )
+        if status in _TRANSIENT:
+            return _UnavailableError(f"the PACS responds with HTTP {status}; run again to resume")
+        return _StudyError(f"the PACS responds with HTTP {status}; {_REMEDIES.get(status, _EXPORT)}")
+
+
+def _place(study: str, series: str) -> str:
+    return f"study {study}, series {series}" if series else f"study {study}"
+
+
+def _status_of(error: Exception) -> int | None:
+    return int(error.response.status_code) if isinstance(error, requests.HTTPError) else None
 
 
 def _check_address(url: str, *, has_token: bool) -> None:
@@ -235,7 +351,11 @@ def _wait_after(error: Any, attempt: int) -> float | None:
         if error.response.status_code not in _TRANSIENT:
             return None
         requested = error.response.headers.get("Retry-After", "")
-        wait = float(requested) if requested.isdecimal() else wait
+        if requested.isdecimal():
+            wait = float(requested)
+        elif date := parsedate_tz(requested):
+            with suppress(ValueError, OverflowError):  # the year is out of range
+                wait = max(wait, mktime_tz(date) - time.time())
     return min(wait, _LONGEST_WAIT_SECONDS)
 
 
@@ -247,15 +367,23 @@ def _count_instances(study: str, client: DICOMwebClient) -> int | None:
     return _count(found[0], _INSTANCE_COUNT) if len(found) == 1 else 0
 
 
-def _list_series(study: str, offset: int, client: DICOMwebClient) -> list[tuple[str, int]]:
-    """Return the UID of each series, and how many files the server states for it or 0."""
+def _list_series(study: str, offset: int, client: DICOMwebClient) -> list[_Series]:
     page = client.search_for_series(study, limit=_PAGE, offset=offset, fields=[_SERIES_INSTANCE_COUNT])
-    return [(str(each[_SERIES_UID]["Value"][0]), _count(each, _SERIES_INSTANCE_COUNT)) for each in page]
+    return [
+        _Series(str(each[_SERIES_UID]["Value"][0]), _text(each, _MODALITY), _count(each, _SERIES_INSTANCE_COUNT))
+        for each in page
+    ]
 
 
-def _list_instances(study: str, series: str, offset: int, client: DICOMwebClient) -> list[str]:
+def _list_instances(study: str, series: str, offset: int, client: DICOMwebClient) -> list[tuple[str, str]]:
+    """Return the UID of each file, and that of its class or ""."""
     page = client.search_for_instances(study, series, limit=_PAGE, offset=offset)
-    return [str(each[_INSTANCE_UID]["Value"][0]) for each in page]
+    return [(str(each[_INSTANCE_UID]["Value"][0]), _text(each, _SOP_CLASS)) for each in page]
+
+
+def _text(result: dict[str, Any], tag: str) -> str:
+    values = result.get(tag, {}).get("Value")
+    return str(values[0] or "") if values else ""
 
 
 def _count(result: dict[str, Any], tag: str) -> int:

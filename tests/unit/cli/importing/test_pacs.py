@@ -14,7 +14,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from hack.dicom_files import write_seg
+from hack.dicom_files import item, save, write_seg
+from pydicom import uid
 from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, write_study
 from tests.unit.cli.importing.test_upgrade import import_with
 
@@ -24,6 +25,8 @@ from fedward_cli.errors import InputError
 ORTHANC = shutil.which("Orthanc") or "/usr/sbin/Orthanc"
 PLUGIN = Path("/usr/share/orthanc/plugins/libOrthancDicomWeb.so")
 EXPECTED = {1: {"liver": LIVER}, 2: {"liver": INSIDE}}
+REPORTS = "1.2.3.4.99."
+BROKEN = "1.2.3.4.66."
 
 
 def send(port, method, path, body=None, accept="*/*"):
@@ -41,6 +44,12 @@ def orthanc(tmp_path_factory):
     first = write_study(folder / "files", 1, {"Liver": LIVER})
     second = write_study(folder / "files", 2, {"Liver": INSIDE}, write_seg)
     write_study(folder / "files", 3, {"Liver": LIVER})
+    for number, modality in enumerate(["DOC", "OT"]):
+        report = item(PatientID=first[0].PatientID, StudyInstanceUID=first[0].StudyInstanceUID, Modality=modality)
+        report.SOPClassUID = uid.EncapsulatedPDFStorage
+        report.SeriesInstanceUID = f"{REPORTS}{number}"
+        report.SOPInstanceUID = f"{REPORTS}{number}.1"
+        save(report, folder / "files" / modality)
     (folder / "studies").write_text(f"{first[0].StudyInstanceUID}\n{second[0].StudyInstanceUID}\n")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
@@ -65,19 +74,21 @@ class Proxy(BaseHTTPRequestHandler):
         server = self.server
         server.paths.append(self.path)
         path = re.sub(r"limit=\d+", "limit=4", self.path)
-        refusal = {"Bearer secret": None, "Bearer visitor": 403}.get(self.headers["Authorization"], 401)
+        refusal = server.tokens.get(self.headers["Authorization"], 401)
         fault = refusal or server.fault(path)
         if int(re.search(r"limit=(\d+)|$", self.path)[1] or 0) > 200:  # as Azure does
             fault = 400
         if re.search(r"/studies/[\d.]+/instances", path):  # optional, and absent at AWS
             fault = 404
+        if fault == "hang up":
+            return
         if fault == "no paging":
             path = re.sub(r"offset=\d+", "offset=0", path)
         status, kind, body = send(server.orthanc, "GET", path, accept=self.headers["Accept"])
         self.send_response(fault if isinstance(fault, int) else status)
         self.send_header("Content-Type", kind)
         self.send_header("Content-Length", len(body))
-        self.send_header("Retry-After", 0)
+        self.send_header("Retry-After", server.retry_after(path))
         self.end_headers()
         self.wfile.write(body[:-150] if fault == "cut" else body)
 
@@ -96,14 +107,19 @@ def pacs(orthanc, run, tmp_path):
     context.load_cert_chain(orthanc.folder / "ca", orthanc.folder / "key")
     (tmp_path / "token").write_text("secret\n")
 
-    def pull(code=0, is_trusted=True, path="/dicom-web"):
-        options = ["--studies", orthanc.folder / "studies", "--token-file", tmp_path / "token"]
+    def pull(code=0, is_trusted=True, path="/dicom-web", broken=0, retries=None):
+        listed = "".join(f"{BROKEN}{number}\n" for number in range(broken)) + (orthanc.folder / "studies").read_text()
+        (tmp_path / "listed").write_text(listed)
+        options = [] if retries is None else [f"--retries={retries}"]
+        options += ["--studies", tmp_path / "listed", "--token-file", tmp_path / "token"]
         options += ["--ca-file", orthanc.folder / "ca"] if is_trusted else []
         return run(*options, source=f"https://127.0.0.1:{server.server_port}{path}", code=code)
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
         server.socket = context.wrap_socket(server.socket, server_side=True)
         vars(server).update(orthanc=orthanc.port, paths=[], fault=lambda _: None, pull=pull)
+        server.tokens = {"Bearer secret": None, "Bearer visitor": 403}
+        server.retry_after = lambda _: 0
         threading.Thread(target=server.serve_forever, args=[0.01]).start()
         yield server
         server.shutdown()
@@ -135,6 +151,40 @@ def test_an_incomplete_study_waits_for_the_next_run(pacs, orthanc, out):
     assert len(others) == len(set(others)) == 11
 
 
+def test_reports_are_not_downloaded(pacs, out):
+    pacs.fault = lambda path: 403 if f"/instances/{REPORTS}" in path or f"{REPORTS}0" in path else None
+    assert "not downloaded" in pacs.pull()
+    assert_labels(out, EXPECTED)
+    assert not any(f"/instances/{REPORTS}" in path for path in pacs.paths)
+
+
+def test_an_outage_ends_the_run_early(pacs):
+    pacs.fault = lambda _: 503
+    assert "HTTP 503" in pacs.pull(code=2, broken=100, retries=1)
+    assert len(pacs.paths) <= 10
+
+
+@pytest.mark.parametrize("fault", [503, "hang up"])
+def test_studies_that_always_fail_neither_block_nor_delay_the_others(pacs, out, fault):
+    pacs.fault = lambda path: fault if BROKEN in path else None
+    pacs.retry_after = lambda path: "Fri, 01 Jan 2100 00:00:00 GMT" if f"{BROKEN}4" in path else 0
+    pacs.pull(code=1, broken=5, retries=1 if fault == 503 else 0)
+    assert_labels(out, EXPECTED)
+    assert sum(f"{BROKEN}4" in path for path in pacs.paths) == 1
+
+
+def test_a_request_is_repeated_with_a_token_that_was_just_renewed(pacs, out, tmp_path):
+    def renew(_):
+        (tmp_path / "token").write_text("renewed")
+        pacs.tokens = {"Bearer renewed": None}
+        pacs.fault = lambda _: None
+        return 401
+
+    pacs.fault = renew
+    pacs.pull(retries=0)
+    assert_labels(out, EXPECTED)
+
+
 @pytest.mark.parametrize("status", [400, 406])
 def test_a_refusal_that_would_repeat_does_not_advise_another_run(pacs, status):
     pacs.fault = lambda _: status
@@ -155,7 +205,7 @@ def test_an_unknown_authority_gets_no_token_and_a_wrong_token_no_retry(pacs, out
     assert "--ca-file" in pacs.pull(code=2, is_trusted=False)
     assert pacs.paths == []
     (tmp_path / "token").write_text("expired")
-    assert "--token-file" in pacs.pull(code=2)
+    assert re.search(r"--token-file.*\.netrc", pacs.pull(code=2))
     assert len(pacs.paths) == 1
     (tmp_path / "token").write_text("visitor")
     assert "HTTP 403; check --token-file and its rights" in pacs.pull(code=2)
