@@ -53,7 +53,7 @@ class Layout:
         if self.crop:
             return labels[self.crop.left : self.crop.right, self.crop.top : self.crop.bottom]
         result = np.zeros(self.grid.shape, labels.dtype, order="F")
-        for plane, index in enumerate(self._nearest_slices()):
+        for plane, index in enumerate(self.nearest_slices()):
             result[(*self._window(index), plane)] = labels[:, :, index]
         return result
 
@@ -65,18 +65,20 @@ class Layout:
         if self.crop:
             self.to_grid(result)[:] = labels
             return result
-        nearest = self._nearest_slices()
+        nearest = self.nearest_slices()
         for index, depth in enumerate(self.corners[:, 2]):
             own = np.flatnonzero(nearest == index)
             plane = own[np.abs(own - depth).argmin()] if len(own) else round(depth)
             result[:, :, index] = labels[(*self._window(index), plane)]
         return result
 
-    def _nearest_slices(self) -> NDArray[np.intp]:
+    def nearest_slices(self) -> NDArray[np.intp]:
+        """Return for each plane of the grid the index of the nearest slice."""
         return nearest_of(self.corners[:, 2], np.arange(self.grid.shape[2]))
 
     def _window(self, index: int) -> tuple[slice, slice]:
-        left, top = np.rint(self.corners[index, :2]).astype(int)
+        # Half a pixel rounds up, as it does when a DICOM-SEG on the grid is read back.
+        left, top = np.floor(self.corners[index, :2] + 0.5).astype(int)
         return slice(left, left + self.size[0]), slice(top, top + self.size[1])
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import colorsys
+import math
 import warnings
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -33,6 +34,8 @@ _LEVEL = 0.52
 
 Readers that test the centres of pixels then get the same mask as those that round each point to a pixel.
 """
+_BESIDE_CENTRES = 0.25
+"""How far the cut to a hole runs from the centres of its pixels, because readers differ about a centre on a line."""
 _STUDY_CLASS = "1.2.840.10008.3.1.2.3.1"
 """Detached Study Management, which planning systems expect in the reference to a study."""
 
@@ -122,18 +125,50 @@ def _contours(stack: Stack, mask: NDArray[np.bool_]) -> Iterator[Dataset]:
 
 
 def _outlines(pixels: NDArray[np.bool_]) -> Iterator[Floats]:
-    """Yield the corners (N, 2) of each island and of each hole."""
+    """Yield the corners (N, 2) of one outline for each island, which includes its holes."""
     from skimage.measure import find_contours  # slow to load, and only installed for prediction
 
     columns = np.flatnonzero(pixels.any(axis=1))
     rows = np.flatnonzero(pixels.any(axis=0))
-    box = pixels[columns[0] : columns[-1] + 1, rows[0] : rows[-1] + 1]
-    for closed in find_contours(np.pad(box, 1).astype(float), _LEVEL):
-        points = closed[:-1] + np.array([columns[0] - 1, rows[0] - 1])
+    box = np.pad(pixels[columns[0] : columns[-1] + 1, rows[0] : rows[-1] + 1], 1)
+    traced = [closed[:-1] for closed in find_contours(box.astype(float), _LEVEL)]
+    for outline in _with_keyholes(traced, box):
+        points = outline + np.array([columns[0] - 1, rows[0] - 1])
         before = points - np.roll(points, 1, axis=0)
         after = np.roll(before, -1, axis=0)
         is_corner = np.abs(before[:, 0] * after[:, 1] - before[:, 1] * after[:, 0]) > 1e-9
         yield points[is_corner]
+
+
+def _with_keyholes(traced: list[Floats], pixels: NDArray[np.bool_]) -> Iterator[Floats]:
+    """Join each hole to the next outline on its left by a cut without width (PS3.3 C.8.8.6.3), and yield the islands.
+
+    Some readers would fill a hole that is a contour of its own. `traced` has a point on each edge between a marked
+    and an unmarked pixel.
+    """
+    detours: dict[tuple[int, int], list[list[float]]] = {}
+    # From right to left, because a cut may end at another hole.
+    for outline in sorted(traced, key=lambda outline: -outline[:, 0].min()):
+        points = []
+        for point in np.roll(outline, -outline[:, 0].argmin(), axis=0).tolist():
+            points.append(point)
+            if detour := detours.pop(_edge_at(*point), None):
+                points += [*detour, point]
+        leftmost = points[0]
+        column = math.floor(leftmost[0])
+        row = round(leftmost[1])
+        is_hole = pixels[column, row]
+        if is_hole:
+            start = int(np.flatnonzero(~pixels[:column, row])[-1]) + 1
+            cut = [[each, row + _BESIDE_CENTRES] for each in sorted({start, column})]
+            detours[_edge_at(start - 0.5, row)] = [*cut, *points, leftmost, *reversed(cut)]
+        else:
+            yield np.array(points)
+
+
+def _edge_at(column: float, row: float) -> tuple[int, int]:
+    """Identify the edge between two pixels on which a point lies, by its position in half pixels."""
+    return round(2 * column), round(2 * row)
 
 
 def _in_patient(outline: Floats, each: Slice) -> Floats:

@@ -1,4 +1,7 @@
-"""Write predicted masks as a binary DICOM-SEG on the slices of their scan.
+"""Write predicted masks as a binary DICOM-SEG.
+
+Its frames are the planes of the label map. Those are the scan's slices, unless these are tilted or unevenly spaced:
+readers would build no volume from such frames, or one with gaps.
 
 highdicom's writer refuses sources without a frame of reference or other attributes that anonymisers remove.
 """
@@ -30,6 +33,7 @@ from fedward_imaging.dicom.results import (
 )
 from fedward_imaging.dicom.results import Algorithm as Algorithm
 from fedward_imaging.dicom.stacks import Stack
+from fedward_imaging.io.grids import LPS_TO_RAS
 
 _TISSUE = ("85756007", "SCT", "Tissue")
 
@@ -62,13 +66,14 @@ def write_seg(path: Path, stack: Stack, masks: Iterable[tuple[str, NDArray[np.bo
     segments = []
     frames = []
     bits = _Bits()
-    taken = np.zeros((*stack.layout.size, len(stack.slices)), bool, order="F")
+    shape = (*stack.layout.size, 1) if stack.series.is_picture else stack.grid.shape
+    taken = np.zeros(shape, bool, order="F")
     overlap = False
     # pydicom warns of invalid values of the source, which must stay as they are to identify it.
     with warnings.catch_warnings(action="ignore"):
         for number, (name, mask) in enumerate(masks, 1):
             segments.append(_segment(number, name, algorithm))
-            slices = stack.layout.to_slices(mask)
+            slices = stack.layout.to_slices(mask) if stack.series.is_picture else mask
             # An empty segment gets one frame, because a SEG without frames is invalid.
             for index in np.flatnonzero(slices.any(axis=(0, 1))).tolist() or [0]:
                 frame = slices[:, :, index]
@@ -78,7 +83,7 @@ def write_seg(path: Path, stack: Stack, masks: Iterable[tuple[str, NDArray[np.bo
                 frames.append(_frame(number, index, stack))
 
         source = read_attributes(stack.slices[0].header.source)
-        seg = item(**_study(source, stack), **_series(algorithm), **_image(source, stack), **_space(source, stack))
+        seg = item(**_study(source, stack), **_series(algorithm), **_image(source, shape), **_space(source, stack))
         seg.SegmentSequence = segments
         seg.SegmentsOverlap = "YES" if overlap else "NO"
         seg.NumberOfFrames = len(frames)
@@ -117,12 +122,12 @@ def _series(algorithm: Algorithm) -> dict[str, Any]:
     }
 
 
-def _image(source: Attributes, stack: Stack) -> dict[str, Any]:
+def _image(source: Attributes, shape: tuple[int, ...]) -> dict[str, Any]:
     return {
         "ImageType": ["DERIVED", "PRIMARY"],
         "SegmentationType": "BINARY",
-        "Columns": stack.layout.size[0],
-        "Rows": stack.layout.size[1],
+        "Columns": shape[0],
+        "Rows": shape[1],
         "SamplesPerPixel": 1,
         "PhotometricInterpretation": "MONOCHROME2",
         "PixelRepresentation": 0,
@@ -154,9 +159,7 @@ def _space(source: Attributes, stack: Stack) -> dict[str, Any]:
         return space | {"PatientOrientation": source.text("PatientOrientation")}
 
     step = _decimals([round(float(np.linalg.norm(stack.grid.affine[:, 2])), 6)])
-    measures = item(PixelSpacing=_decimals(frame.spacing), SliceThickness=step)
-    if np.all(np.diff(stack.layout.corners[:, 2]) == 1):
-        measures.SpacingBetweenSlices = step
+    measures = item(PixelSpacing=_decimals(frame.spacing), SliceThickness=step, SpacingBetweenSlices=step)
     shared.PixelMeasuresSequence = [measures]
     shared.PlaneOrientationSequence = [item(ImageOrientationPatient=_decimals(frame.orientation))]
     dimensions.append(dimension("ImagePositionPatient", "PlanePositionSequence"))
@@ -195,9 +198,13 @@ def _colour(number: int) -> list[int]:
 
 
 def _frame(number: int, index: int, stack: Stack) -> Dataset:
-    each = stack.slices[index]
+    """Describe the frame of a segment on the plane `index` of the grid. Its source is the nearest slice."""
+    layout = stack.layout
+    nearest = int(layout.nearest_slices()[index])
+    each = stack.slices[nearest]
+    is_on_slice = layout.grid.shape[:2] == layout.size and layout.corners[nearest, 2] == index
     image = frame_reference(each)
-    image.SpatialLocationsPreserved = "YES"
+    image.SpatialLocationsPreserved = "YES" if is_on_slice or stack.series.is_picture else "NO"
     image.PurposeOfReferenceCodeSequence = _code("121322", "DCM", "Source image for image processing operation")
     derivation = item(SourceImageSequence=[image], DerivationCodeSequence=_code("113076", "DCM", "Segmentation"))
     frame = item(
@@ -208,5 +215,7 @@ def _frame(number: int, index: int, stack: Stack) -> Dataset:
         frame.FrameContentSequence = [item(DimensionIndexValues=[number])]
     else:
         frame.FrameContentSequence = [item(DimensionIndexValues=[number, index + 1])]
-        frame.PlanePositionSequence = [item(ImagePositionPatient=_decimals(each.frame.position))]
+        on_grid = (LPS_TO_RAS @ layout.grid.affine @ [0, 0, index, 1])[:3].round(6).tolist()
+        position = each.frame.position if layout.is_regular else on_grid
+        frame.PlanePositionSequence = [item(ImagePositionPatient=_decimals(position))]
     return frame

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import highdicom
 import numpy as np
+import pydicom
 import pytest
 from hack.dicom_files import decimals, item, save, write_rtstruct, write_seg, write_series
+from skimage.measure import points_in_poly
 from tests.unit.imaging.dicom.reading import OBLIQUE, stack_in, structures_in
 
 from fedward_imaging.dicom import seg_writing
@@ -149,9 +151,17 @@ def written(request, tmp_path):
 def test_a_written_seg_gives_the_same_masks_in_highdicom_and_on_import(tmp_path, written):
     series, masks, on_grid = written
     seg = highdicom.seg.segread(tmp_path / "seg")
-    sources = [image.SOPInstanceUID for image in series]
-    pixels = seg.get_pixels_by_source_instance(sources, assert_missing_frames_are_empty=True)
-    assert np.array_equal(pixels.T, list(masks.values()))
+    stack = stack_in(tmp_path / "scan")
+    if stack.layout.is_regular:
+        sources = [image.SOPInstanceUID for image in series]
+        pixels = seg.get_pixels_by_source_instance(sources, assert_missing_frames_are_empty=True)
+        assert np.array_equal(pixels.T, list(masks.values()))
+    else:
+        volume = seg.get_volume()
+        to_grid = np.linalg.solve(stack.grid.affine, np.diag([-1, -1, 1, 1]) @ volume.affine)
+        for number, (_, mask) in enumerate(on_grid):
+            voxels = np.argwhere(volume.array[..., number]) @ to_grid[:3, :3].T + to_grid[:3, 3]
+            assert sorted(voxels.round(2).tolist()) == np.argwhere(mask).tolist()
     assert (seg.PatientName, seg.SegmentsOverlap) == (series[0].PatientName, "YES")
     structures = structures_in(tmp_path / "seg")
     assert structures.is_automatic
@@ -266,3 +276,15 @@ def test_a_written_rtstruct_gives_the_same_mask_in_rt_utils(tmp_path):
     file = RTStructBuilder.create_from(str(tmp_path / "ct"), str(tmp_path / "labels"))
     assert np.array_equal(file.get_roi_mask_by_name("noise").transpose(1, 0, 2), NOISE)
     assert np.array_equal(structures_in(tmp_path / "labels").mask("noise", stack), NOISE)
+
+
+def test_holes_stay_empty_for_a_reader_that_fills_every_contour(tmp_path):
+    mask = np.dstack([NOISE, np.pad(RING, ((0, 11), (0, 13), (0, 0)))])
+    write_series(tmp_path / "ct", mask, np.diag([-1, -1, 1, 1]))
+    write_prediction(tmp_path / "labels", stack_in(tmp_path / "ct"), [("noise", mask)], ALGORITHM)
+    filled = np.zeros(mask.shape, int)
+    centres = np.argwhere(np.ones(mask.shape[:2]))
+    for contour in pydicom.dcmread(tmp_path / "labels").ROIContourSequence[0].ContourSequence:
+        points = np.reshape(contour.ContourData, (-1, 3))
+        filled[..., round(points[0, 2])] += points_in_poly(centres, points[:, :2]).reshape(mask.shape[:2])
+    assert np.array_equal(filled, mask)
