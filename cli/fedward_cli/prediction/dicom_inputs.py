@@ -12,20 +12,24 @@ from pathlib import Path
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.common_grid import declared_grid_channel
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.names import plain_channel, wanted_channels
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.dicom.headers import Header, read_header
 from fedward_imaging.dicom.series import Series, group_series
-from fedward_imaging.importing.channels import Scan, choose_scans, model_channels, with_optional
-from fedward_imaging.importing.rules import SeriesRule
+from fedward_imaging.importing.channels import Scan, choose_scans, model_channels, with_grid_first, with_optional
+from fedward_imaging.importing.rules import Rules, SeriesRule
 from fedward_imaging.importing.sources import list_sources
 from fedward_imaging.importing.studies import group_studies
 from fedward_imaging.io.formats import PICTURES, TIFF, ending_of
 from fedward_imaging.training.dimensions import needs_volumes
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+
+_MUCH_COARSER = 1.5
+"""The ratio between the volumes of two channels' voxels from which the coarser grid loses detail."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +89,8 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
     unused: Counter[str] = Counter()
     for study in group_studies(group_series(headers)):
         choice = choose_scans(study, channels, trust_positions=bool(rules and rules.trust_positions))
-        for scan in choice.scans:
+        for chosen in choice.scans:
+            scan = _on_its_grid(chosen, rules, found.warnings)
             first = next(iter(scan.values()))
             case = DicomCase("", _shown(first.slices[0].header.source), None, scan=scan, rules=channels)
             found.cases.append((_named_after(first.series), case))
@@ -96,6 +101,25 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
         raise InputError(f"no DICOM series fits {', '.join(channels)}; give other scans or --rules", *left_out)
     found.warnings += left_out if rules else left_out + _mixed_sequences(case for _, case in found.cases)
     return found
+
+
+def _on_its_grid(scan: Scan, rules: Rules | None, warnings: list[str]) -> Scan:
+    """Put the channel first that gives the grid, and add a warning once if that shrinks another channel unasked."""
+    if len(scan) == 1:
+        return scan
+    source = next(iter(scan.values())).slices[0].header.source
+    declared = declared_grid_channel(_file_of(source).parent.resolve())
+    scan = with_grid_first(scan, declared, rules)
+    first = next(iter(scan))
+    finest = min(scan, key=lambda name: scan[name].grid.voxel_volume)
+    is_coarse = scan[first].grid.voxel_volume > _MUCH_COARSER * scan[finest].grid.voxel_volume
+    warning = (
+        f"{finest} is resampled to the larger voxels of {first}; if the model was trained on the grid of {finest}, "
+        f'put a dataset.json with {{"resampleTo": "{finest}"}} beside the scans'
+    )
+    if is_coarse and plain_channel(first) != declared and warning not in warnings:
+        warnings.append(warning)
+    return scan
 
 
 def _mixed_sequences(cases: Iterable[Case]) -> list[str]:

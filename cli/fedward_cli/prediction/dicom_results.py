@@ -22,7 +22,7 @@ from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.dicom.rtstruct_writing import write_rtstruct
 from fedward_imaging.dicom.seg_writing import write_seg
 from fedward_imaging.importing.channels import read_channels
-from fedward_imaging.io.grids import Grid
+from fedward_imaging.io.writing import nifti_image
 
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Prediction, Predictor
@@ -37,7 +37,7 @@ def identify(weights: Path) -> Algorithm:
 def predict_series(
     predictor: Predictor, case: DicomCase, algorithm: Algorithm, seg: Path, rtstruct: Path | None = None
 ) -> Prediction:
-    """Segment a scan, and write the result to `seg` and `rtstruct` on the slices of its first channel.
+    """Segment a scan, and write the result to `seg` and `rtstruct` for the series that gives its grid.
 
     Raises:
         DicomError: the series cannot be read.
@@ -81,7 +81,7 @@ def as_files(case: DicomCase, folder: Path) -> tuple[Case, list[str]]:
     images = {name: Volume(folder / f"{number}.nii") for number, name in enumerate(case.scan)}
     notes: list[str] = []
     for file, volume in zip(images.values(), read_channels(case.scan, case.rules), strict=True):
-        _save(file.path, volume.values, volume.grid)
+        nibabel.save(nifti_image(volume.values, volume.grid), file.path)
         notes += volume.notes
     return Case(case.name, images, None, may_lack_channels=len(images) < len(case.rules)), list(dict.fromkeys(notes))
 
@@ -90,15 +90,6 @@ def _masks(prediction: Prediction) -> Iterator[tuple[str, NDArray[Any]]]:
     return ((region, prediction.grid.from_ras(mask())) for region, mask in prediction.masks.items())
 
 
-def _save(path: Path, values: NDArray[Any], grid: Grid) -> None:
-    kind: Any = nibabel.Nifti1Image
-    image = kind(values, grid.affine)
-    image.set_qform(grid.affine, "scanner")
-    image.set_sform(grid.affine, "scanner")
-    image.header.set_xyzt_units("mm")
-    nibabel.save(image, path)
-
-
 def _as_on_slices(layout: Layout, labels: NDArray[Any]) -> NDArray[Any]:
-    """Resample labels to the source slices and back, so that label map, volumes and DICOM-SEG agree."""
+    """Resample labels to the source slices and back, so that all results agree with contours on those slices."""
     return layout.to_grid(layout.to_slices(labels))

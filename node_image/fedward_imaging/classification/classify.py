@@ -25,7 +25,7 @@ from fedward_imaging.classification.head import logits_of, pooled
 from fedward_imaging.classification.layers import Layers
 from fedward_imaging.classification.logistic import Floats, log_probabilities
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
-from fedward_imaging.io.grids import Grid, coincide
+from fedward_imaging.io.grids import Grid, coincide, nifti_affine
 
 
 class Classifier:
@@ -105,7 +105,8 @@ def _read_scan(files: list[Path], colours: list[int | None]) -> NDArray[np.float
 def _read_nifti(file: Path) -> tuple[NDArray[Any], Grid]:
     loaded: Any = nibabel.load(file)
     shape = (*loaded.shape, 1)[:3]
-    return loaded.get_fdata(dtype=np.float32).reshape(*shape, -1), Grid(shape, loaded.affine)
+    affine, _ = nifti_affine(loaded.header)
+    return loaded.get_fdata(dtype=np.float32).reshape(*shape, -1), Grid(shape, affine)
 
 
 def _read_picture(file: Path, colours: list[int | None]) -> tuple[NDArray[Any], Grid]:

@@ -1,6 +1,6 @@
 """Record in each case the channel onto whose voxel grid its other files must be resampled.
 
-dataset.json names that channel under "resampleTo". The resampling itself happens in `voxels.resampling`.
+dataset.json names that channel under "resampleTo". The resampling itself happens in `io.regridding`.
 """
 
 from __future__ import annotations
@@ -36,17 +36,19 @@ def scans_with_common_grid(scans: Sequence[Case]) -> list[Case]:
 
     That channel is "resampleTo" in the nearest dataset.json above the scan.
     """
-
-    @cache
-    def channel_in(folder: Path) -> str:
-        if not os.path.lexists(folder / DESCRIPTION):
-            return "" if folder == folder.parent else channel_in(folder.parent)
-        try:
-            return read_description(folder / DESCRIPTION).grid_channel
-        except RefusedError:
-            return ""  # it may be another program's; scans on different grids are then refused
-
+    channel_in = cache(declared_grid_channel)
     return [
         replace(scan, grid_channel=channel_in(scan.image_files[0].parent)) if len(scan.image_files) > 1 else scan
         for scan in scans
     ]
+
+
+def declared_grid_channel(folder: Path) -> str:
+    """Return "resampleTo" of the nearest dataset.json in or above a folder of scans to predict, or ""."""
+    for each in (folder, *folder.parents):
+        if os.path.lexists(each / DESCRIPTION):
+            try:
+                return read_description(each / DESCRIPTION).grid_channel
+            except RefusedError:
+                return ""  # it may be another program's
+    return ""

@@ -10,15 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.dicom.geometry import Layout
-from fedward_imaging.io.grids import Grid, distance
+from fedward_imaging.io.grids import is_same_grid
 from fedward_imaging.io.regridding import inside, regrid
 
 __all__ = ["inside", "is_same_grid", "regrid", "straighten"]
-
-
-def is_same_grid(first: Grid, second: Grid) -> bool:
-    """Return whether two grids differ by rounding only."""
-    return first.shape == second.shape and distance(first.affine, second.affine, first.shape) < 0.01
 
 
 def straighten(values: NDArray[Any], layout: Layout, background: float) -> NDArray[Any]:

@@ -10,14 +10,14 @@ from numpy.typing import NDArray
 from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.errors import DicomError, parsing
 from fedward_imaging.dicom.headers import Header
-from fedward_imaging.dicom.interpolation import is_same_grid, regrid
 from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.references import References as References
 from fedward_imaging.dicom.rtstruct import RtStruct
 from fedward_imaging.dicom.sections import Drawing, lies_beyond, paint
 from fedward_imaging.dicom.seg import Seg
 from fedward_imaging.dicom.stacks import Stack
-from fedward_imaging.io.grids import Grid
+from fedward_imaging.io.grids import Grid, is_same_grid
+from fedward_imaging.io.regridding import reaches_beyond, regrid
 
 _SEVERAL_VOLUMES = "a structure is drawn on several volumes of its series; export each under its own name"
 
@@ -64,6 +64,8 @@ class Structures:
             if stack.layout.crop and np.count_nonzero(mask) < np.count_nonzero(painted):
                 raise DicomError("a structure reaches beyond the image region; set crop: false for its channel")
             if grid is not None and not is_same_grid(stack.grid, grid):
+                if reaches_beyond(mask, stack.grid, grid):
+                    self.notes.add("a structure reaches beyond the first channel, and was cut off there")
                 mask = regrid(mask, stack.grid, grid)
         self.notes.update(drawing.notes)
         if drawing.sections and not mask.any():

@@ -13,14 +13,14 @@ from numpy.typing import NDArray
 from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.errors import DicomError, parsing
 from fedward_imaging.dicom.files import Source
-from fedward_imaging.dicom.interpolation import inside, is_same_grid, regrid, straighten
+from fedward_imaging.dicom.interpolation import straighten
 from fedward_imaging.dicom.pet import decay_reference, is_uncorrected, stored_unit, suv_factor
 from fedward_imaging.dicom.series import Slice, stored_colours, stored_values
 from fedward_imaging.dicom.stacks import Stack
-from fedward_imaging.io.grids import Grid
+from fedward_imaging.io.grids import Grid, is_same_grid
 from fedward_imaging.io.image_file import LUMA
+from fedward_imaging.io.regridding import background_of, resample_image
 
-_AIR = -1024
 _GREY_RANGE = 32
 """The most by which compression and tinted maps make the red, green and blue of a grey pixel differ."""
 _MARKS_SHARE = 0.005
@@ -63,7 +63,7 @@ def read_volume(stack: Stack, *, suv: bool = True) -> Volume:
         if stack.layout.crop:
             values = stack.layout.to_grid(values)
         elif not stack.layout.is_regular:
-            values = straighten(values, stack.layout, _background(values, unit))
+            values = straighten(values, stack.layout, background_of(values, is_ct=unit == "HU"))
     return Volume(values, stack.grid, unit, stack.notes + notes)
 
 
@@ -75,13 +75,10 @@ def resample(volume: Volume, grid: Grid) -> Volume:
     """
     if is_same_grid(volume.grid, grid):
         return Volume(volume.values, grid, volume.unit, volume.notes)
-    covered = inside(volume.grid, grid)
-    share = np.count_nonzero(covered) / covered.size
-    if not share:
+    values, coverage, is_padded = resample_image(volume.values, volume.grid, grid, is_ct=volume.unit == "HU")
+    if not coverage:
         raise DicomError("the channels show different parts of the body; select series that overlap")
-    values = regrid(volume.values, volume.grid, grid)
-    values[~covered] = _background(volume.values, volume.unit)
-    notes = (f"a channel covers only {share:.0%} of the first one",) if share < 0.95 else ()
+    notes = (f"a channel covers only {coverage:.0%} of the scan; the rest is background",) if is_padded else ()
     return Volume(values, grid, volume.unit, volume.notes + notes)
 
 
@@ -96,10 +93,6 @@ def _read_colour_picture(stack: Stack) -> Volume:
             notes += ("a colour picture is read as grey; to keep colours, name the channels red, green and blue",)
     stored_type = np.int16 if colours.itemsize == 1 else np.uint16
     return Volume(np.asfortranarray(values[..., None], stored_type), stack.grid, "", notes)
-
-
-def _background(values: NDArray[Any], unit: str) -> float:
-    return max(float(values.min()), _AIR) if unit == "HU" else 0
 
 
 def _unit(stack: Stack, suv: bool) -> tuple[str, list[float], tuple[str, ...]]:

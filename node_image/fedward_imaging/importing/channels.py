@@ -15,7 +15,8 @@ from fedward_imaging.dicom.series import Series
 from fedward_imaging.dicom.stacks import Stack, select_stack
 from fedward_imaging.dicom.volumes import Volume, read_volume, resample
 from fedward_imaging.importing.rules import Rules, SeriesRule
-from fedward_imaging.io.grids import distance
+from fedward_imaging.io.grids import SAME_SIZE, is_same_grid
+from fedward_imaging.io.regridding import choose_grid_channel
 
 Scan = dict[str, Stack]
 """The images of each channel; the first gives the grid."""
@@ -31,7 +32,6 @@ _OTHER_CONTENT = {
     "raw": "unprocessed radiographs beside processed ones; to take them, set content: raw",
     "map": "maps of a CT in other units than Hounsfield's; to take them, set content: map",
 }
-_SAME_PLACE_MM = 0.01
 
 
 @dataclass(slots=True)
@@ -133,6 +133,24 @@ def choose_scans(
             choice.unused.append((stack.series, f"series whose channel is taken by {rival}"))
             choice.passed_over.append(stack.series)
     return choice
+
+
+def with_grid_first(scan: Scan, declared: str, rules: Rules | None) -> Scan:
+    """Reorder a scan to predict, whose channels have the model's order, so that the first one gives the grid.
+
+    That is the channel which "resampleTo" has `declared`, as for files of other formats. Without that field it is the
+    first of the rules, as in an import, unless the model's first channel has the same grid or smaller voxels.
+    """
+    names = {plain_channel(name): name for name in scan}
+    named = names.get(declared, "")
+    if rules and rules.channels and not declared:
+        of_rules = next(names[name] for name in map(plain_channel, rules.channels) if name in names)
+        grid = scan[of_rules].grid
+        of_model = next(iter(scan.values())).grid
+        if not is_same_grid(grid, of_model) and grid.voxel_volume <= (1 + SAME_SIZE) * of_model.voxel_volume:
+            named = of_rules
+    first = choose_grid_channel(scan, named)
+    return {first: scan[first]} | scan
 
 
 def share_positions(first: Series, second: Series) -> bool:
@@ -258,9 +276,7 @@ def _are_registered(first: Stack, second: Stack) -> bool:
     if "" not in frames or first.series is second.series:
         return len(frames) == 1
     # Anonymisers remove the frame of reference. Radiographs have none, and no position either.
-    shape = first.grid.shape
-    is_same_place = distance(first.grid.affine, second.grid.affine, shape) < _SAME_PLACE_MM
-    return shape == second.grid.shape and shape[2] > 1 and is_same_place
+    return first.grid.shape[2] > 1 and is_same_grid(first.grid, second.grid)
 
 
 Choice = SeriesChoice

@@ -21,6 +21,8 @@ from fedward_imaging.dicom.structures import read_structures
 from fedward_imaging.importing.cases import Case, Parts, differ, lacks
 from fedward_imaging.importing.channels import read_channels
 from fedward_imaging.importing.rules import Rules
+from fedward_imaging.io.grids import is_same_grid
+from fedward_imaging.io.regridding import reaches_beyond
 from fedward_imaging.io.writing import nifti_image
 
 ENDING = ".nii.gz"
@@ -111,6 +113,9 @@ def _masks(task: Task, notes: list[str]) -> Iterator[tuple[str, NDArray[np.bool_
             if not all(layer.drawing.is_automatic for layer, _ in versions):
                 raise lacks([label])
             notes.append(f"a program has left {label} empty, which counts as not in the scan")
+        for channel, stack in task.case.scan.items():
+            if not is_same_grid(stack.grid, grid) and reaches_beyond(mask, grid, stack.grid):
+                notes.append(f"{label} reaches beyond the channel {channel}, which was filled with background there")
         yield label, mask
     notes.extend(note for structures in opened.values() for note in structures.notes)
 

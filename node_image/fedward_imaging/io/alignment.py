@@ -25,6 +25,7 @@ def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], finding
     Raises:
         RefusedError: AFFINE_MISMATCH, or CASE_UNREADABLE if only one is a single slice.
     """
+    findings.update(file.findings)
     if file.is_raster or reference.is_raster:
         values = _by_index(file, reference, findings)
     else:
@@ -59,6 +60,13 @@ def _by_position(file: ImageFile, reference: ImageFile, findings: set[NoticeCode
     # A label map that was saved with only the image's affine has lost the image's unit.
     for affine in (own, scaled(own, reference.unit / file.unit)):
         if (values := _fit(file.values, affine, target, shape)) is not None:
+            return values
+    # Such a label map has also lost a voxel size that only pixdim or the qform gave.
+    stored: list[tuple[Affine | None, Affine | None]] = [(own, reference.sform), (file.sform, target)]
+    if not (file.has_position and reference.has_position):
+        stored.append((file.sform, reference.sform))
+    for first, second in stored:
+        if (values := _fit(file.values, first, second, shape)) is not None:
             return values
     # A program that prefers the qform writes it as the only position of what it derives.
     for first, second in ((own, reference.qform), (file.qform, target)):

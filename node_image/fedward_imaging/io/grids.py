@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 import numpy as np
 from nibabel import orientations
@@ -16,8 +16,19 @@ from numpy.typing import NDArray
 Affine: TypeAlias = NDArray[np.float64]
 
 LPS_TO_RAS = np.diag([-1.0, -1.0, 1.0, 1.0])
+SAME_PLACE_MM = 0.01
+"""Positions that are closer than this differ by rounding only."""
+SAME_SIZE = 0.01
+"""The share by which two statements of a voxel's size may differ through rounding."""
 
 _orientations: Any = orientations  # has no type annotations
+
+
+class VoxelSizeError(ValueError):
+    """A header gives its voxels two sizes, and nothing shows which is right."""
+
+    def __init__(self, first_field: str, second_field: str) -> None:
+        super().__init__(f"a file's header gives one voxel size in {first_field} and another in {second_field}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +59,11 @@ class Grid:
         return affine
 
     @property
+    def voxel_volume(self) -> float:
+        """The volume of one voxel in cubic millimetres."""
+        return abs(float(np.linalg.det(self.affine[:3, :3])))
+
+    @property
     def is_turned(self) -> bool:
         """Whether reorienting to RAS flips or swaps the first two axes.
 
@@ -61,8 +77,9 @@ class Grid:
         header = self.header
         if header is not None and not (header["sform_code"] or header["qform_code"]):
             return False
-        # Without a position, nibabel writes the identity and SimpleITK diag(-1, -1, 1).
-        return not np.allclose(np.abs(self.affine), np.eye(4))
+        if header is not None and header["sform_code"] and _is_placeholder(header.get_sform()):
+            return not _is_placeholder(_with_spacing(self.affine, np.ones(3)))
+        return not _is_placeholder(self.affine)
 
     def to_ras(self, values: NDArray[Any]) -> NDArray[Any]:
         """Return a view of `values`, which lie on this grid, flipped and transposed to the closest RAS axes.
@@ -75,6 +92,16 @@ class Grid:
         """Flip and transpose `values` from the closest RAS axes back to the file's own axes."""
         back = _orientations.ornt_transform(_orientations.axcodes2ornt("RAS"), self._orientation())
         return np.asarray(_orientations.apply_orientation(values, back))
+
+    def turned_like(self, other: Grid) -> Grid:
+        """Return the same voxels, flipped and transposed so that their axes follow those of `other`."""
+        values, affine = turn_like(np.broadcast_to(np.uint8(0), self.shape), self.affine, other.affine)
+        return Grid(values.shape, affine)
+
+    def lies_on(self, other: Grid) -> bool:
+        """Return whether both grids have the same voxels within half a voxel, in whatever order of axes."""
+        turned = self.turned_like(other)
+        return turned.shape == other.shape and coincide(turned.affine, other.affine, other.shape)
 
     def _orientation(self) -> NDArray[np.float64]:
         orientation = _closest_axes(np.asarray(self.affine, np.float64).tobytes()).copy()
@@ -90,6 +117,61 @@ class Grid:
 def _closest_axes(affine: bytes) -> NDArray[np.float64]:
     """Return the closest RAS orientation of an affine. It is cached, since all pictures share one affine."""
     return np.asarray(_orientations.io_orientation(np.frombuffer(affine).reshape(4, 4)))
+
+
+def nifti_affine(header: Any) -> tuple[Affine, Literal["sform", "qform", "pixdim"] | None]:
+    """Return the affine of a NIfTI header in the file's unit, and the field that decided a contradiction, if any.
+
+    The sform counts, unless pixdim gives another voxel size. Then a qform with a position counts, as in MONAI. Without
+    one, the field that has 1 along every axis was never filled in, so the other gives the size.
+
+    Raises:
+        VoxelSizeError: both fields were filled in, and no qform decides between them.
+    """
+    affine = header.get_best_affine()
+    if not (header["sform_code"] and is_invertible(affine)):
+        return affine, None
+    spacing = spacing_of(affine)
+    pixdim = np.abs(header["pixdim"][1:4])
+    is_stated = np.greater((*header.get_data_shape(), 1, 1)[:3], 1) & np.isfinite(pixdim) & (pixdim > 0)
+    # With a tilted gantry, pixdim may have the distance between the planes instead of that between the voxels.
+    between_planes = 1 / np.linalg.norm(np.linalg.inv(affine[:3, :3]), axis=1)
+    agrees = np.isclose(pixdim, [spacing, between_planes], rtol=SAME_SIZE, atol=0).any(axis=0)
+    if agrees[is_stated].all():
+        return affine, None
+    qform = qform_of(header)
+    if qform is not None and not _is_placeholder(_with_spacing(qform, np.ones(3))):
+        return qform, "qform"
+    if np.allclose(spacing[is_stated], 1, atol=1e-3):
+        return _with_spacing(affine, np.where(is_stated, pixdim, spacing)), "pixdim"
+    if np.allclose(pixdim[is_stated], 1):
+        return affine, "sform"
+    raise VoxelSizeError("the sform", "pixdim")
+
+
+def qform_of(header: Any) -> Affine | None:
+    """Return the qform of a NIfTI header in the file's unit, or None if it has no valid one."""
+    if not header["qform_code"]:
+        return None
+    try:
+        qform: Affine = header.get_qform()
+    except ValueError:  # an invalid quaternion does no harm beside an sform
+        return None
+    return qform if is_invertible(qform) else None
+
+
+def spacing_of(affine: Affine) -> NDArray[np.float64]:
+    """Return the distance between neighbouring voxels along each of the three axes."""
+    return np.asarray(np.linalg.norm(affine[:3, :3], axis=0))
+
+
+def _with_spacing(affine: Affine, spacing: NDArray[np.float64]) -> Affine:
+    return np.asarray(affine * np.append(spacing / spacing_of(affine), 1))
+
+
+def _is_placeholder(affine: Affine) -> bool:
+    # Without a position, nibabel writes the identity and SimpleITK diag(-1, -1, 1).
+    return bool(np.allclose(np.abs(affine), np.eye(4)))
 
 
 def turn_like(values: NDArray[Any], affine: Affine, target: Affine) -> tuple[NDArray[Any], Affine]:
@@ -111,8 +193,13 @@ def distance(first: Affine, second: Affine, shape: tuple[int, ...]) -> float:
 
 def coincide(first: Affine, second: Affine, shape: tuple[int, ...]) -> bool:
     """Return whether two affines place every voxel of an image of this shape within half a voxel of each other."""
-    smallest_side = float(np.linalg.norm(second[:3, :3], axis=0).min())
+    smallest_side = float(spacing_of(second).min())
     return distance(first, second, shape) <= smallest_side / 2
+
+
+def is_same_grid(first: Grid, second: Grid) -> bool:
+    """Return whether two grids differ by rounding only."""
+    return first.shape == second.shape and distance(first.affine, second.affine, first.shape) < SAME_PLACE_MM
 
 
 def scaled(affine: Affine, factor: float) -> Affine:

@@ -11,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.io.grids import Affine, Grid
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)
@@ -53,6 +54,8 @@ class ImageFile:
         is_colour: the channels are red, green and blue.
         exif_orientation: the EXIF orientation that was applied; 1 is none.
         has_palette: the file stores indices into a table of colours.
+        sform: NIfTI's first affine as it is stored, if the header's voxel size contradicts it.
+        findings: the codes of the warnings about the header.
     """
 
     values: NDArray[Any]
@@ -64,6 +67,8 @@ class ImageFile:
     is_colour: bool = False
     exif_orientation: int = 1
     has_palette: bool = False
+    sform: Affine | None = None
+    findings: frozenset[NoticeCode] = frozenset()
 
     @property
     def affine(self) -> Affine:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +12,9 @@ import numpy as np
 from numpy.lib.recfunctions import structured_to_unstructured
 from numpy.typing import NDArray
 
-from fedward_imaging.io.grids import Affine, Grid, is_invertible, scaled
+from fedward_imaging.io.grids import Grid, nifti_affine, qform_of, scaled
 from fedward_imaging.io.image_file import ImageFile, check_size, unreadable, with_four_axes
+from fedward_protocol.datasets.notices import NoticeCode
 
 _UNITS = {1: 1e3, 3: 1e-3}
 """The millimetres in a metre and in a micrometre, by their code in the lowest three bits of xyzt_units."""
@@ -22,7 +24,7 @@ _CHUNK_VOXELS = 1 << 19
 
 
 def read_nifti(path: Path) -> ImageFile:
-    """Read the voxels and geometry of a NIfTI, Analyze or MGH file. NIfTI's sform takes precedence over its qform."""
+    """Read the voxels and geometry of a NIfTI, Analyze or MGH file."""
     stored: Any = nibabel.load(path)
     check_size(stored.shape)
     values = _read_voxels(stored)
@@ -30,20 +32,14 @@ def read_nifti(path: Path) -> ImageFile:
     if is_colour:
         values = structured_to_unstructured(values)[..., :3]
     values = with_four_axes(values, min(stored.ndim, 3))
-    if not isinstance(stored.header, nibabel.Nifti1Header):
-        return ImageFile(values, Grid(values.shape[:3], stored.affine.astype(np.float64)), is_colour=is_colour)
-    header: Any = stored.header
-    unit = _unit(header)
-    grid = Grid(values.shape[:3], scaled(stored.affine, unit), header=header)
-    return ImageFile(values, grid, unit, _qform(header, unit), is_colour=is_colour)
+    return replace(_geometry(stored), values=values, is_colour=is_colour)
 
 
 def read_nifti_grid(path: Path) -> Grid:
     """Return the shape and affine of a NIfTI, Analyze or MGH file, without loading its voxels."""
     stored: Any = nibabel.load(path)
     _check_length(stored)
-    unit = _unit(stored.header) if isinstance(stored.header, nibabel.Nifti1Header) else 1.0
-    return Grid((*map(int, stored.shape), 1)[:3], scaled(stored.affine, unit))
+    return _geometry(stored).grid
 
 
 def is_minc1(path: Path) -> bool:
@@ -66,18 +62,21 @@ def read_minc1_grid(path: Path) -> Grid:
     return Grid(tuple(map(int, stored.shape[-3:])), stored.affine)
 
 
-def _unit(header: Any) -> float:
-    return _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
-
-
-def _qform(header: Any, unit: float) -> Affine | None:
-    if not (header["sform_code"] and header["qform_code"]):
-        return None
-    try:
-        qform = scaled(header.get_qform(), unit)
-    except ValueError:  # an invalid quaternion does no harm beside an sform
-        return None
-    return qform if is_invertible(qform) else None
+def _geometry(stored: Any) -> ImageFile:
+    """Return all that the header of an image says about the place of its voxels, without the voxels."""
+    shape = (*map(int, stored.shape), 1)[:3]
+    if not isinstance(stored.header, nibabel.Nifti1Header):
+        return ImageFile(np.empty(0), Grid(shape, stored.affine.astype(np.float64)))
+    header: Any = stored.header
+    unit = _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
+    affine, deciding_field = nifti_affine(header)
+    file = ImageFile(np.empty(0), Grid(shape, scaled(affine, unit), header=header), unit)
+    if header["sform_code"] and (qform := qform_of(header)) is not None:
+        file = replace(file, qform=scaled(qform, unit))
+    if deciding_field is None:
+        return file
+    finding = NoticeCode.QFORM_USED if deciding_field == "qform" else NoticeCode.VOXEL_SIZE_ASSUMED
+    return replace(file, sform=scaled(stored.affine, unit), findings=frozenset({finding}))
 
 
 def _check_length(stored: Any) -> None:

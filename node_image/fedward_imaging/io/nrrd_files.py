@@ -14,7 +14,7 @@ import nrrd
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.io.grids import Affine, Grid, affine_of
+from fedward_imaging.io.grids import SAME_SIZE, Affine, Grid, VoxelSizeError, affine_of
 from fedward_imaging.io.image_file import ImageFile, Segment, check_size, millimetres, unreadable, with_four_axes
 
 _LONGEST_HEADER = 16 << 20
@@ -122,6 +122,10 @@ def _units(header: dict[str, Any], axes: list[int]) -> list[float]:
 def _affine(header: dict[str, Any], axes: list[int]) -> Affine:
     if "space directions" in header:
         steps = np.array([header["space directions"][axis][:3] for axis in axes])
+        if "spacings" in header:  # the format forbids both, and ITK refuses such a file
+            lengths = np.linalg.norm(steps, axis=1)
+            if (np.abs(np.abs(header["spacings"][axes]) - lengths) > SAME_SIZE * lengths).any():
+                raise VoxelSizeError("space directions", "spacings")
     else:
         spacings = header.get("spacings", np.ones(header["dimension"]))
         steps = np.diag(np.nan_to_num(spacings[axes], nan=1.0))

@@ -7,7 +7,7 @@ from collections.abc import Set
 from pathlib import Path
 
 from fedward_imaging.io import formats
-from fedward_imaging.io.grids import Grid, is_invertible
+from fedward_imaging.io.grids import Grid, VoxelSizeError, is_invertible
 from fedward_imaging.io.image_file import ImageFile, check_size, unreadable
 from fedward_imaging.io.itk import read_itk, read_itk_grid
 from fedward_imaging.io.nifti import is_minc1, read_minc1, read_minc1_grid, read_nifti, read_nifti_grid
@@ -37,6 +37,8 @@ def read_file(path: Path, labels: Set[int] | None = None) -> ImageFile:
         file = _read(path, ending, labels)
     except RefusedError:
         raise
+    except VoxelSizeError as error:
+        raise unreadable(str(error), "convert it again from its DICOM, or write the right size into both") from error
     except PermissionError as error:
         raise unreadable("a file may not be read", "correct its permissions") from error
     except MemoryError as error:

@@ -8,8 +8,24 @@ FINDINGS = {
         "If these voxels lie inside the body, export the images again.",
     ),
     NoticeCode.QFORM_USED: (
-        "files of a case differ in their NIfTI sform, and were matched by the qform",
-        "Check that the labels fit the images, and give both the same sform.",
+        "a NIfTI sform contradicts the file's voxel size or the case's other files, so the qform was used",
+        "Check the spacing and that the labels fit the images, and give both the right sform.",
+    ),
+    NoticeCode.VOXEL_SIZE_ASSUMED: (
+        "a NIfTI header has different voxel sizes in its sform and in pixdim; the one that is not 1 × 1 × 1 was used",
+        "Check the spacing. Programs differ in how they read such files, so write the right size into both fields.",
+    ),
+    NoticeCode.CHANNEL_PADDED: (
+        "a resampled channel covers only a part of the scan, and the rest of it was filled with background",
+        "If its field of view is smaller by design, there is nothing to do. Otherwise export all of its slices.",
+    ),
+    NoticeCode.LABEL_OUTSIDE_CHANNEL: (
+        "a label reaches beyond the field of view of a channel, which was filled with background there",
+        "Check that the channel has all of its slices and the right position, or set these cases aside.",
+    ),
+    NoticeCode.LABEL_CUT_OFF: (
+        "a label reaches beyond the grid onto which its mask was resampled, and was cut off there",
+        'Check the position of the mask, or give "resampleTo" the channel on which it was drawn.',
     ),
     NoticeCode.EXIF_APPLIED: (
         "pictures and their labels differ in EXIF orientation; each is read as a viewer shows it",

@@ -1,8 +1,10 @@
-"""Resample the files of a case onto one grid by the positions in their headers. Nothing is registered."""
+"""Decide whether the headers of a case's files can be trusted for resampling, which `io.regridding` carries out."""
 
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -10,9 +12,11 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.names import is_ct
 from fedward_imaging.datasets.voxels.shades import distinct_values
-from fedward_imaging.io.grids import Grid
+from fedward_imaging.io.grids import Grid, is_same_grid
 from fedward_imaging.io.image_file import ImageFile
-from fedward_imaging.io.regridding import inside, regrid
+from fedward_imaging.io.reading import read_grid
+from fedward_imaging.io.regridding import inside, regrid, resample_image
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 _LEAST_OVERLAP = 0.5
@@ -24,16 +28,33 @@ def can_resample(file: ImageFile, reference: ImageFile) -> bool:
     return all(each.has_position and not each.is_raster and 1 not in each.grid.shape for each in (file, reference))
 
 
-def resample_channel(values: NDArray[np.float32], source: Grid, target: Grid, name: str) -> NDArray[Any]:
-    """Interpolate a channel (X, Y, Z) linearly. Outside its field of view it is 0, or in CT its lowest value.
+def has_wrong_header(mask: Grid, images: Iterable[Path]) -> bool:
+    """Return whether a mask has the shape of one of its case's images, but lies on none of them.
+
+    It was then drawn on that image and saved with another position, so resampling would move it off its structure.
+    """
+    grids = [grid for grid in map(read_grid, images) if grid and sorted(grid.shape) == sorted(mask.shape)]
+    return bool(grids) and not any(map(mask.lies_on, grids))
+
+
+def is_slightly_shifted(source: Grid, target: Grid) -> bool:
+    """Return whether two grids differ by more than rounding, but by no more than half a voxel."""
+    return source.lies_on(target) and not is_same_grid(source.turned_like(target), target)
+
+
+def resample_channel(
+    values: NDArray[np.float32], source: Grid, target: Grid, name: str, findings: set[NoticeCode] | None = None
+) -> NDArray[Any]:
+    """Interpolate a channel (X, Y, Z) linearly, and add a warning to `findings` if much of it is filled in.
 
     Raises:
         RefusedError: AFFINE_MISMATCH if the grids hardly overlap.
     """
-    covered = _overlap(source, target, name)
-    resampled = regrid(values, source, target)
-    resampled[~covered] = values.min() if is_ct(name) else 0
-    return resampled
+    resampled = resample_image(values, source, target, is_ct=is_ct(name))
+    _check_overlap(resampled.coverage, source, target, name)
+    if resampled.is_padded and findings is not None:
+        findings.add(NoticeCode.CHANNEL_PADDED)
+    return resampled.values
 
 
 def resample_labels(labels: NDArray[Any], source: Grid, target: Grid) -> NDArray[Any]:
@@ -42,7 +63,7 @@ def resample_labels(labels: NDArray[Any], source: Grid, target: Grid) -> NDArray
     Raises:
         RefusedError: AFFINE_MISMATCH if the grids hardly overlap, or a label would vanish.
     """
-    _overlap(source, target, "the mask")
+    _check_overlap(float(inside(source, target).mean()), source, target, "the mask")
     resampled = regrid(labels, source, target, are_labels=True)
     if distinct_values(labels) - distinct_values(resampled) - {0}:
         cause = "a label vanishes when the mask is resampled"
@@ -51,16 +72,14 @@ def resample_labels(labels: NDArray[Any], source: Grid, target: Grid) -> NDArray
     return resampled
 
 
-def _overlap(source: Grid, target: Grid, name: str) -> NDArray[np.bool_]:
-    covered = inside(source, target)
-    shared = covered.mean() * _field_of_view(target)
+def _check_overlap(coverage: float, source: Grid, target: Grid, name: str) -> None:
+    shared = coverage * _field_of_view(target)
     if shared < _LEAST_OVERLAP * min(_field_of_view(source), _field_of_view(target)):
         cause = f"{name} lies mostly outside the grid onto which it would be resampled"
         remedy = "check that the files are of one examination, and register them"
         raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
-    return covered
 
 
 def _field_of_view(grid: Grid) -> float:
     """Return a grid's volume in cubic millimetres."""
-    return abs(float(np.linalg.det(grid.affine[:3, :3]))) * math.prod(grid.shape)
+    return grid.voxel_volume * math.prod(grid.shape)

@@ -16,11 +16,18 @@ from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.voxels.drawn_slices import DrawnSlices, find_drawn_slices
 from fedward_imaging.datasets.voxels.label_maps import LabelMap, read_label_map
-from fedward_imaging.datasets.voxels.resampling import can_resample, resample_channel, resample_labels
+from fedward_imaging.datasets.voxels.resampling import (
+    can_resample,
+    has_wrong_header,
+    is_slightly_shifted,
+    resample_channel,
+    resample_labels,
+)
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
 from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
 from fedward_imaging.io.reading import read_file, read_grid
+from fedward_imaging.io.regridding import choose_grid_channel, reaches_beyond
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -103,15 +110,19 @@ def read_images(case: Case, channels: Sequence[str]) -> Images:
     if case.fault and case.fault[0] not in (Reason.LABEL_MISSING, Reason.LABEL_CONVENTION):
         raise RefusedError(*case.fault)
     findings: set[NoticeCode] = set()
-    image, reference = _read_channels(case, channels, findings)
+    image, reference, _ = _read_channels(case, channels, findings)
     return Images(image, reference.affine, reference.grid, frozenset(findings))
 
 
 def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Scan:
     """Read a case's images, and place its labels on their grid."""
     findings = set(label_map.findings)
-    image, reference = _read_channels(case, channels, findings)
+    image, reference, resampled_from = _read_channels(case, channels, findings)
     aligned = _aligned_labels(label_map.file, reference, case, findings)
+    if resampled_from:
+        drawn = ~np.isin(aligned, [0, *label_map.legend.get(IGNORE, ())])
+        if any(reaches_beyond(drawn, reference.grid, grid) for grid in resampled_from):
+            findings.add(NoticeCode.LABEL_OUTSIDE_CHANNEL)
     labels = np.asfortranarray(reference.grid.to_ras(aligned), np.uint16)
     if min(labels.strides) < 0 or not labels.flags.writeable:  # torch takes neither
         labels = labels.copy(order="F")
@@ -128,10 +139,16 @@ def _aligned_labels(file: ImageFile, reference: ImageFile, case: Case, findings:
     except RefusedError:
         if not (case.grid_channel and can_resample(file, reference)):
             raise
+    if has_wrong_header(file.grid, case.image_files):
+        cause = "the mask has the shape of a channel but another position, so its header is probably wrong"
+        remedy = "copy that channel's affine if they fit voxel by voxel, else resample the mask onto it"
+        raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
     if case.skips_slices and not case.is_blank:  # on another grid, a slice would be drawn only in part
         cause = "a mask with undrawn slices cannot be resampled"
         remedy = 'give "resampleTo" the channel on which it was drawn'
         raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
+    if reaches_beyond(file.values[..., 0], file.grid, reference.grid):
+        findings.add(NoticeCode.LABEL_CUT_OFF)
     return resample_labels(file.values[..., 0], file.grid, reference.grid)
 
 
@@ -175,10 +192,12 @@ def read_scan(case: Case, channels: Sequence[str], labels: NDArray[np.uint16], l
 
 def _read_channels(
     case: Case, channels: Sequence[str], findings: set[NoticeCode]
-) -> tuple[NDArray[np.float32], ImageFile]:
-    """Read a case's channels into one array (channels, X, Y, Z), and return it with the file that defines its grid.
+) -> tuple[NDArray[np.float32], ImageFile, list[Grid]]:
+    """Read a case's channels into one array. A channel that the case is allowed to lack is filled with zeros.
 
-    That file is returned without its voxels. A channel that the case is allowed to lack is filled with zeros.
+    Returns:
+        The array (channels, X, Y, Z), the file that defines its grid without that file's voxels, and the original
+        grids of the channels that were resampled.
     """
     channels = [channel if channel in case.images else plain_channel(channel) for channel in channels]
     missing = lacking_channels(case, channels)
@@ -191,6 +210,7 @@ def _read_channels(
     shape = file.grid.to_ras(file.values).shape[:3]
     # X varies fastest, as in the files: reordering a large scan takes longer than reading it.
     image = np.moveaxis(np.empty((*shape, len(channels)), np.float32, order="F"), 3, 0)
+    resampled_from = []
     for channel, target in zip(channels, image, strict=True):
         if channel in missing:
             target[...] = 0
@@ -202,12 +222,19 @@ def _read_channels(
         if file.segments:
             raise unreadable(f"{channel} is a segmentation", "give the scan that it was drawn on")
         with np.errstate(over="ignore"):
-            target[...] = reference.grid.to_ras(_aligned_channel(file, reference, case, (channel, first), findings))
+            values = _aligned_channel(file, reference, case, (channel, first), findings)
+            if values is None:
+                values = _channel(file, volume, channel, findings).astype(np.float32)
+                _fill(values, channel, findings)  # interpolation would spread NaN
+                values = resample_channel(values, file.grid, reference.grid, channel, findings)
+                resampled_from.append(file.grid)
+            target[...] = reference.grid.to_ras(values)
+            del values  # before the next file is read
         if file.values.dtype.kind == "f":
             _fill(target, channel, findings)
     if not image.any():
         raise unreadable("all images of a case are empty", "export them again")
-    return image, reference
+    return image, reference, resampled_from
 
 
 def _grid_channel(case: Case, channels: Sequence[str]) -> str:
@@ -217,13 +244,13 @@ def _grid_channel(case: Case, channels: Sequence[str]) -> str:
     """
     names = (channel if channel in case.images else plain_channel(channel) for channel in channels)
     present = [name for name in names if name in case.images]
-    return case.grid_channel if case.grid_channel in present else next(iter(present), "")
+    return choose_grid_channel(present, case.grid_channel)
 
 
 def _aligned_channel(
     file: ImageFile, reference: ImageFile, case: Case, names: tuple[str, str], findings: set[NoticeCode]
-) -> NDArray[Any]:
-    """Return a channel's voxels on the grid of `reference`, resampled only if the data set declares "resampleTo".
+) -> NDArray[Any] | None:
+    """Return a channel's voxels on the axes of `reference`, or None if "resampleTo" requires resampling them.
 
     `names` has the channel names of `file` and of `reference`.
     """
@@ -235,9 +262,9 @@ def _aligned_channel(
             raise
         if not case.grid_channel:
             raise RefusedError(refused.reason, refused.cause, f"{refused.remedy}. {_RESAMPLE}") from None
-        values = _channel(file, case.images[name], name, findings).astype(np.float32)
-        _fill(values, name, findings)  # interpolation would spread NaN
-        return resample_channel(values, file.grid, reference.grid, name)
+        return None
+    if case.grid_channel and can_resample(file, reference) and is_slightly_shifted(file.grid, reference.grid):
+        return None
     return _channel(aligned, case.images[name], name, findings)
 
 

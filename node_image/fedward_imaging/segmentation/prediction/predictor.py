@@ -153,7 +153,7 @@ class Predictor:
                 layer[...] = scan.grid.to_ras(adjust(scan.grid.from_ras(layer)))
         labels = segmentation.label_map([(index, label.value) for index, label in self._painted])
 
-        voxel_ml = abs(float(np.linalg.det(scan.affine[:3, :3]))) / 1000
+        voxel_ml = scan.grid.voxel_volume / 1000
         sizes = []
         confidences = {}
         for index, label in self._painted:
@@ -179,9 +179,10 @@ class Predictor:
         """
         shown = " × ".join(f"{each:.3g}" for each in spacing)
         assumption = f"the volumes assume voxels of {shown} mm, and the axes may be wrong"
+        lacking = "geometry" if np.allclose(spacing, 1) else "position"
         if not np.allclose(spacing, self._plan.training.spacing or spacing):
-            return [f"the header has no geometry, so {assumption}; convert the scan again from its DICOM"]
-        text = f"not known: the geometry of some scans, whose headers have none; {assumption}"
+            return [f"the header has no {lacking}, so {assumption}; convert the scan again from its DICOM"]
+        text = f"not known: the {lacking} of some scans, whose headers have none; {assumption}"
         if text not in self.assumptions:
             self.assumptions.append(text)
         return []

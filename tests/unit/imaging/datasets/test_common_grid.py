@@ -80,8 +80,10 @@ def test_a_channel_is_zero_outside_its_field_of_view(tmp_path):
         ({"adc": ((12, 12, 12), np.eye(4))}, "12 × 12 × 12"),
         ({"adc": grid((2, 2, 2), np.diag([8.0, 8, 12])), "resampleTo": "adc"}, "vanishes"),
         ({"mask": COARSE, "emptySlices": "undrawn"}, "undrawn"),
+        ({"adc": COARSE, "mask": (FINE[0], COARSE[1])}, "header"),
+        ({"adc": COARSE, "mask": (COARSE[0], FINE[1])}, "header"),
     ],
-    ids=["not declared", "far apart", "no position", "too coarse", "single slices"],
+    ids=["not declared", "far apart", "no position", "too coarse", "single slices", "affine of ADC", "affine of T2"],
 )
 def test_a_case_that_cannot_be_resampled_faithfully_is_unusable(tmp_path, changes, named):
     problem = checked(site(tmp_path, **changes)).problem
@@ -94,3 +96,24 @@ def test_a_case_that_cannot_be_resampled_faithfully_is_unusable(tmp_path, change
 def test_the_field_must_name_a_channel(tmp_path, channel):
     with pytest.raises(RefusedError, match=r"resampleTo.*t2w"):
         checked(site(tmp_path, resampleTo=channel))
+
+
+@pytest.mark.parametrize(
+    ("changes", "warnings"),
+    [
+        ({"adc": (COARSE[0], FINE[1] @ np.diag([2, 2, 1, 1]))}, set()),
+        (dict.fromkeys(["adc", "mask"], grid(FINE[0], np.diag([2.0, 2, 3]))), set()),
+        ({"adc": grid((8, 8, 6), np.diag([2.0, 2, 3]))}, {"ChannelPadded"}),
+        ({"adc": grid((8, 8, 2), np.diag([2.0, 2, 3]))}, {"ChannelPadded", "LabelOutsideChannel"}),
+        ({"adc": grid((8, 8, 2), np.diag([2.0, 2, 3])), "resampleTo": "adc"}, {"LabelCutOff"}),
+    ],
+    ids=["same field", "drawn on ADC", "short", "misses the lesion", "cuts the lesion"],
+)
+def test_what_is_filled_in_or_cut_off_is_reported(tmp_path, changes, warnings):
+    assert checked(site(tmp_path, **changes)).kept.findings == warnings
+
+
+def test_a_shift_of_less_than_half_a_voxel_is_resampled_too(tmp_path):
+    scan = checked(site(tmp_path, adc=grid(FINE[0], np.diag([1.0, 1, 3]), centre=(5.4, 6, 7)))).kept
+
+    np.testing.assert_allclose(scan.image[0, 1:], ramp(*FINE)[1:], atol=0.01)
