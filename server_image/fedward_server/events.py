@@ -83,6 +83,8 @@ class Measure(Record):
     is_opposed: bool = False
     is_refused: bool = False
     """Whether the update was left out of the model."""
+    is_tolerated: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether the update was absurdly long, but was kept because a robust rule would have had too few."""
 
 
 class Event(Record):

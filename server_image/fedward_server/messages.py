@@ -443,7 +443,7 @@ def _part(arrival: events.UpdateArrived, share: float, measure: events.Measure |
             received_at=arrival.at,
             submit_seconds=arrival.submit_seconds,
             evaluated_round=arrival.round - 1,
-            measure=pb.UpdateMeasure(**measure.model_dump()) if measure else None,
+            measure=pb.UpdateMeasure(**measure.model_dump(exclude={"is_tolerated"})) if measure else None,
         )
     )
 

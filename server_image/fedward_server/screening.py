@@ -79,17 +79,18 @@ def screen(
     Args:
         updates: the round's updates, in any order. Masked ones, and those that an earlier release has received, have
             no norm, and are missing from the result.
-        conducts: each site's history of updates, from which the norm of its last accepted one is taken.
+        conducts: each site's history of updates, from which its usual norm is taken.
         plan: the job's plan.
         model_norm: returns the norm of the round's model. It is called only if an update is suspect.
     """
+    growth = {each.site: conducts.get(each.site, Conduct()).growth(each.norm or 0.0) for each in updates}
     measures = {}
     for update in updates:
         if update.norm is None:
             continue
-        expected = _expected_norms(update, updates)
+        expected = _expected_norms(update, _peers(update, updates, growth))
         typical = median(expected) if expected else 0.0
-        # The site's own last update counts too, because the fault may be that the others' are too short.
+        # The site's own usual update counts too, because the fault may be that the others' are too short.
         reference = max(typical, conducts.get(update.site, Conduct()).last_norm)
         # A gateway clips an update before it adds noise, so that length is the hospital's choice.
         has_noise = update.release is not None and update.release.epsilon > 0
@@ -101,21 +102,38 @@ def screen(
         measures[update.site] = Measure(norm=update.norm, expected_norm=typical or None, is_refused=is_refused)
     left = len(updates) - sum(each.is_refused for each in measures.values())
     if left < plan.aggregation.fewest_updates:  # a robust rule needs them all, and withstands the absurd ones
-        return {site: each.model_copy(update={"is_refused": False}) for site, each in measures.items()}
+        return {site: _kept(each) for site, each in measures.items()}
     return measures
 
 
-def _expected_norms(update: UpdateArrived, updates: Sequence[UpdateArrived]) -> list[float]:
-    """Return the norm that `update` would be expected to have, once from each comparable site's update.
+def _kept(measure: Measure) -> Measure:
+    is_tolerated = measure.is_refused and measure.expected_norm is not None
+    return measure.model_copy(update={"is_refused": False, "is_tolerated": is_tolerated})
 
-    More steps make an update longer, and so do fewer cases, whose noise averages out less. A site with a filter that
-    this update lacks is not comparable, because filters can shorten an update by any factor.
+
+def _peers(update: UpdateArrived, updates: Sequence[UpdateArrived], growth: Mapping[str, float]) -> list[UpdateArrived]:
+    """Return the other sites' updates with which `update` is compared.
+
+    A site with a filter that this update lacks is not comparable, because filters can shorten an update by any factor.
+    Updates that have leapt are left out while another has kept its length, or two faulty sites would excuse each other.
+    If none has kept its length, the training itself has changed, as it does after a warm-up.
     """
     filters = _filters_of(update)
+    comparable = [other for other in updates if _filters_of(other) <= filters]
+    if any(1 / LONG <= growth[each.site] <= LONG for each in comparable):
+        comparable = [each for each in comparable if growth[each.site] <= LONG]
+    return [other for other in comparable if other.site != update.site]
+
+
+def _expected_norms(update: UpdateArrived, peers: Sequence[UpdateArrived]) -> list[float]:
+    """Return the norm that `update` would be expected to have, once from each peer's update.
+
+    More steps make an update longer, and so do fewer cases, whose noise averages out less.
+    """
     return [
         other.norm * max(1.0, _work_ratio(update, other), other.samples / max(update.samples, 1))
-        for other in updates
-        if other.site != update.site and other.norm and _filters_of(other) <= filters
+        for other in peers
+        if other.norm
     ]
 
 
@@ -247,24 +265,39 @@ class Conduct:
     """A site's history of unusual updates: how often they were refused, opposed to the others, or far too long.
 
     Attributes:
-        last_norm: the length of its last update that was not refused; 0 before the first.
+        last_norm: the length of its last update that was neither refused nor long; 0 before the first.
+        last_expected_norm: the length that the other sites' updates last suggested for it; 0 if unknown.
     """
 
     last_norm: float = 0.0
     tallies: tuple[_Tally, ...] = ()
+    last_expected_norm: float = 0.0
+
+    def growth(self, norm: float) -> float:
+        """Return by what factor `norm` exceeds what earlier rounds suggest for the site; 0 without such rounds."""
+        earlier = max(self.last_norm, self.last_expected_norm)
+        return norm / earlier if earlier else 0.0
 
     @property
     def verdicts(self) -> list[Verdict]:
         """The findings to report, the gravest first. Once reported, a finding stays for the whole job.
 
-        One refused update is enough. Long or opposed updates must occur in several rounds in a row.
+        One absurd update is enough. Long or opposed updates must occur in several rounds in a row.
         """
         return [tally.verdict for tally in self.tallies if tally.is_named]
 
     def after(self, round_number: int, measure: Measure, plan: Plan) -> Conduct:
         """Return this history extended by one more update of the site, whose norm and cosines are in `measure`."""
-        last_norm = self.last_norm if measure.is_refused else measure.norm
-        return Conduct(last_norm, tuple(self._count(round_number, measure, _codes_of(measure, plan))))
+        codes = _codes_of(measure, plan)
+        if measure.is_refused or measure.is_tolerated:
+            last_norm = self.last_norm
+        elif Code.LONG in codes:
+            # A site that diverges must not raise its own limit. One that differs from the start gets some room.
+            last_norm = self.last_norm or measure.norm / LONG
+        else:
+            last_norm = measure.norm
+        tallies = tuple(self._count(round_number, measure, codes))
+        return Conduct(last_norm, tallies, measure.expected_norm or self.last_expected_norm)
 
     def _count(self, round_number: int, measure: Measure, codes: Collection[Code]) -> Iterator[_Tally]:
         before = {tally.verdict.code: tally for tally in self.tallies}
@@ -273,7 +306,8 @@ class Conduct:
             if code in codes:
                 tally = tally or _Tally(Verdict(code, 0, round_number, measure), 0, is_named=False)
                 in_a_row = tally.in_a_row + 1
-                is_named = tally.is_named or code is Code.REFUSED or in_a_row >= ROUNDS_IN_A_ROW
+                is_absurd = code is Code.REFUSED or (code is Code.LONG and measure.is_tolerated)
+                is_named = tally.is_named or is_absurd or in_a_row >= ROUNDS_IN_A_ROW
                 yield _Tally(Verdict(code, tally.verdict.rounds + 1, round_number, measure), in_a_row, is_named)
             elif tally is not None:
                 yield replace(tally, in_a_row=0)

@@ -122,6 +122,54 @@ def test_a_site_is_named_for_a_refusal_at_once_and_for_the_rest_after_five_round
     assert job.named() == named
 
 
+def trained_with_lengths(folder, rounds, **changes):
+    """Train a model of length 32 with unrelated updates of these lengths; return the job and the model's length."""
+    job, random = Rounds(folder, tuple("abcde"[: len(rounds[0])]), 1024, **changes), np.random.default_rng(0)
+    write_tensors(job.models.path(0), {"w": np.ones(1024, "f4")})
+    for lengths in rounds:
+        job.train([length * random.normal(size=1024) / 32 for length in lengths])
+    return job, np.linalg.norm(TensorFile(job.models.path(len(rounds))).read("w"))
+
+
+DIVERGING = {
+    "step by step": ([[1, 1, 1], [1, 1, 30], [1, 1, 2e3], [1, 1, 1e5]], "c"),
+    "from the first round": ([[1, 1, 30], [1, 1, 2e3], [1, 1, 1e5]], "c"),
+    "two of three": ([[1, 1, 1], [1, 1e6, 1e6], [1, 1e6, 1e6]], "bc"),
+    "two of three, step by step": ([[1, 1, 1], [1, 30, 30], [1, 2e3, 2e3], [1, 1e5, 1e5]], "bc"),
+}
+HONEST = {
+    "all leap after a warm-up": [[1e-3] * 3] + [[50] * 3] * 5,
+    "all leap but a site that hardly ever moves": [[1e-6, 1e-2, 1e-2]] + [[1e-6, 50, 50]] * 5,
+    "one site stops moving": [[50] * 3] + [[1e-3, 50, 50]] * 5,
+    "one site differs from the start, and the others converge": [[1, 1, 80], [0.1, 0.1, 80], [0.01, 0.01, 160]],
+}
+
+
+@pytest.mark.parametrize(("rounds", "faulty"), DIVERGING.values(), ids=DIVERGING)
+def test_diverging_sites_are_left_out_before_they_ruin_the_model(tmp_path, rounds, faulty):
+    job, length = trained_with_lengths(tmp_path, rounds)
+    assert job.named() == [(site, "UpdateRefused", 2) for site in faulty]
+    assert length < 40
+
+
+@pytest.mark.parametrize("rounds", HONEST.values(), ids=HONEST)
+def test_honest_changes_of_length_name_nobody(tmp_path, rounds):
+    job, _ = trained_with_lengths(tmp_path, rounds)
+    assert job.named() == []
+
+
+def test_an_absurd_update_that_a_robust_rule_keeps_is_named_at_once(tmp_path):
+    job, _ = trained_with_lengths(tmp_path, [[1, 1, 1, 1, 1e6]], aggregation=Krum(algorithm="Krum"))
+    assert job.named() == [("e", "UpdatesLong", 1)]
+
+
+def test_a_hospitals_noise_is_not_named_at_once_under_a_robust_rule():
+    noisy = update_arrived("north", **sent(1e6, "gaussianNoise", epsilon=3))
+    updates = [noisy, *(update_arrived(f"s{number}", **USUAL) for number in range(4))]
+    plan = PLAN.model_copy(update={"aggregation": Krum(algorithm="Krum")})
+    assert Conduct().after(1, screen(updates, {}, plan, lambda: 1)["north"], plan).verdicts == []
+
+
 def test_sites_of_very_different_sizes_are_not_named_while_their_updates_shrink(tmp_path):
     cases = [2, 2, 3, 3, 4, 5, 6, 8, 9, 12, 15, 17, 19]
     job, random = Rounds(tmp_path, tuple("abcdefghijklm"), 100), np.random.default_rng(0)
