@@ -226,11 +226,17 @@ def _read(path: Path, missing: Reason = Reason.ROUND_CLOSED) -> _Round:
         raise RefusedError(missing, "the site has no keys for this round") from error
 
 
+class _UnverifiableError(ValueError):
+    """A certificate cannot be accepted, for a reason that need not be its site's fault."""
+
+
 @contextmanager
 def _naming(site: str) -> Iterator[None]:
-    """Turn any error in the `with` block into a ValueError that names `site` as the sender of wrong data."""
+    """Turn an error in the `with` block into a ValueError that names `site` as the sender of wrong data."""
     try:
         yield
+    except _UnverifiableError:
+        raise
     except Exception as error:  # parsers of certificates raise many kinds
         raise ValueError(f"{site} sent wrong data: {error or type(error).__name__}") from error
 
@@ -323,13 +329,21 @@ class _Site:
             ):
                 raise ValueError("the certificate is another site's")
             if not certificate.not_valid_before_utc <= datetime.now(UTC) < certificate.not_valid_after_utc:
-                raise ValueError("the certificate is not valid now")
+                raise _UnverifiableError(
+                    f"the certificate of {site} is not valid now. It may have expired during the round, or a clock "
+                    "is wrong; check both sites' clocks if this recurs"
+                )
             trusted = {  # by key: during a rotation two authorities have the same name
                 each.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value.digest: each
                 for each in x509.load_pem_x509_certificates(self._certificate.credentials.ca_pem)
             }
             issuer = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-            certificate.verify_directly_issued_by(trusted[issuer or b""])
+            if issuer is None or issuer not in trusted:
+                raise _UnverifiableError(
+                    f"the certificate in the name of {site} is from a CA that this site does not trust. If the hub's "
+                    "CA has changed during the round, this passes by itself; otherwise tell the hub's administrator"
+                )
+            certificate.verify_directly_issued_by(trusted[issuer])
             key = certificate.public_key()
             if not isinstance(key, ec.EllipticCurvePublicKey):
                 raise ValueError("the certificate's key is no elliptic curve's")

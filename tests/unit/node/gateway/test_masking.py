@@ -348,6 +348,19 @@ async def test_a_hub_that_lies_is_refused(opened, attack):
     assert refused.value.reason is Reason.SECURE_AGGREGATION_FAILED
 
 
+async def test_a_ca_that_changes_during_a_round_is_named_and_the_next_attempt_succeeds(opened):
+    keys = await opened.ask_all(Step.ADVERTISE_KEYS, SITES)
+    new = Authority.create(FEDERATION, datetime.now(UTC))
+    opened.sites = {site: Masking(opened.folder / site, opened.certify(site, new)) for site in SITES}
+
+    with pytest.raises(RefusedError, match="CA has changed") as refused:
+        await opened.ask(SITE, Step.SHARE_KEYS, keys)
+    assert "wrong data" not in str(refused.value)
+
+    opened.attempt += 1
+    await opened.agree()
+
+
 async def test_a_site_that_sends_an_invalid_key_is_named(opened):
     posts = await opened.ask_all(Step.ADVERTISE_KEYS, SITES)
     keys = pb.MaskingKeys.FromString(posts["north"])
