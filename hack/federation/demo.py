@@ -32,7 +32,7 @@ def up() -> int:
         _print("two clusters are running; the hospital's accepts no connections from outside")
         shown.install_hub("--set", f"researchNamespaces={{{RESEARCH}}}")
         for name in shown.sites:
-            shown.install_site(name, shown.invite(name))
+            shown.install_site(name, shown.invite(name), "--set", "policy.datasets[0].share=statistics")
             _print(f"{name} has joined")
         shown.apply(_JOB)
         shown.fedward(shown.hub, "watch", _JOB, "-n", RESEARCH, capture=False)

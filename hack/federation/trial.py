@@ -87,7 +87,7 @@ class Trial:
 
     @property
     def site_values(self) -> Object:
-        dataset = {"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": _SCANS}}}
+        dataset = {"name": "brats", "share": "statistics", "volume": {"persistentVolumeClaim": {"claimName": _SCANS}}}
         return self.common_values | {
             "crds": {"enabled": False},  # the hub's release has them
             "gateway": {"state": {"size": "1Gi"}, "audit": {"size": "1Gi"}},
