@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import io
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -13,12 +14,18 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+import yaml
 from tests.process.toy_federation import PROGRAM
+from typer.testing import CliRunner
 
 from fedward_cli.cluster.fetch import fetch
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.main import app
 from fedward_cli.records import METRICS, Result, read_result, read_rounds
+from fedward_cli.terminal.summary import scores
+from fedward_cli.tracking.__main__ import collect
 
 pytestmark = pytest.mark.process
 
@@ -121,7 +128,59 @@ def test_report_and_model_card_repeat_the_jobs_warnings_about_the_data(ran, tmp_
 
     for text in (report.read_text(), report.with_name("model-card.md").read_text()):
         assert ("data-warnings.md" in text) == bool(message)
-        assert message in text
+        assert ("SlicesSkipped, with a count of 12" in text) == bool(message)
+
+
+def test_report_and_tracker_have_the_same_findings_each_with_its_own_code(ran, tmp_path):
+    cluster = Cluster(ran[0], tmp_path / "volume")
+    status = cluster.job["status"]
+    summary = "SpacingDiffers (north, south); north: LabelMapEmpty 9, SpacingMixed 5; south: Lab"
+    status["conditions"] += [
+        {"type": "DatasetsValid", "status": "True", "reason": "WarningsFound", "message": summary},
+        {"type": "SettingsChecked", "status": "False", "reason": "SettingsDoubtful", "message": "a channel is unused"},
+    ]
+
+    fetched(cluster, tmp_path / "fetched")
+    collect(cluster.volume, cluster.volume / "plan.json", status | {"tracking": {}}, Folder(tmp_path / "tracked"))
+
+    findings = read_result(tmp_path / "fetched").findings
+    assert read_result(tmp_path / "tracked").findings == findings
+    assert {(each.code, *each.sites) for each in findings} >= {
+        ("SpacingDiffers", "north", "south"),
+        ("LabelMapEmpty", "north"),
+        ("SpacingMixed", "north"),
+        ("WarningsFound",),
+        ("SettingsDoubtful",),
+    }
+
+
+def test_the_commands_show_the_plan_and_the_scores_of_a_clusters_job(ran, tmp_path, monkeypatch):
+    cluster = Cluster(ran[0], tmp_path / "volume")
+    choices = [{"field": "rounds.count", "value": "3", "reason": "the data set is small"}]
+    cluster.job["status"]["choices"] = choices
+    plan = cluster.volume / "plan.json"
+    (tmp_path / "configmap").write_text(json.dumps({"data": {"plan.json": plan.read_text()}}))
+    for kind in ("federatedjobs.fedward.io", "pods"):
+        (tmp_path / kind).write_text(cluster(["get", kind]))
+    (tmp_path / "kubectl").write_text(f"""#!/bin/sh
+        case $1 in
+          get) cat "$2" ;;
+          create) echo '{{"metadata": {{"name": "reader"}}}}' ;;
+          exec) exec "{sys.executable}" -m fedward_server.export --state volume --plan volume/plan.json ;;
+        esac""")
+    (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.chdir(tmp_path)
+
+    def fedward(command):
+        done = CliRunner().invoke(app, [command, "toy", "-n", "research"], catch_exceptions=False)
+        assert done.exit_code == 0
+        return done.output
+
+    shown = yaml.safe_load(fedward("plan"))
+    assert (shown["plan"]["rounds"]["count"], shown["choices"]) == (3, choices)
+    assert fedward("watch").endswith("fedward report toy -n research\n")
+    assert fedward("report").startswith("\n".join(scores(ran[1], ran[0])))
 
 
 def test_an_interrupted_stream_is_retried(ran: tuple[Path, Result], tmp_path: Path) -> None:

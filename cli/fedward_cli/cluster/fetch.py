@@ -27,15 +27,14 @@ from fedward_cli.cluster.kubectl import (
 from fedward_cli.cluster.watch import of_job
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
-from fedward_cli.observation.outcome import Ending, State, write_ended_job
-from fedward_cli.records import Problem, read_closed, read_rounds
+from fedward_cli.observation.cluster_job import write_cluster_job
+from fedward_cli.observation.outcome import State
+from fedward_cli.records import read_closed, read_rounds
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.tracking.track import SETTINGS
-from fedward_operator import conditions, naming, reasons
-from fedward_operator.hub import cautions
+from fedward_operator import conditions, naming
 from fedward_operator.hub.backup import job_uid
 from fedward_operator.pods import TMP, mount, restricted_container, restricted_pod, view_pod
-from fedward_protocol.advice import Advice
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server.export import END, HISTORY, MODEL, PLAN
 
@@ -187,37 +186,18 @@ def _unpack(tar: tarfile.TarFile, folder: Folder) -> None:
         raise EOFError("it ended between two files")
 
 
-def _warnings(found: Sequence[Object]) -> Iterator[Problem]:
-    """Yield the warnings about a job's settings and its sites' data, from its status conditions `found`."""
-    if doubts := conditions.find(found, cautions.CONDITION):
-        yield Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=doubts.get("message", ""))
-    inspected = conditions.find(found, "DatasetsValid") or {}
-    if inspected.get("reason") == reasons.WARNINGS_FOUND:
-        advice = Advice(
-            f"the hospitals' data had these warnings when the job was planned: {inspected.get('message', '')}",
-            "docs/reference/data-warnings.md explains each, and `fedward data check` at the hospital names the cases",
-        )
-        yield Problem.of(reasons.WARNINGS_FOUND, advice)
-
-
 def _write(folder: Folder, job: Object, state: State) -> Path:
     status = job.get("status") or {}
     failed = conditions.find(status.get("conditions") or (), "Failed") or {}
-    created = conditions.read_time(job["metadata"]["creationTimestamp"])
-    failure = Problem(reason=failed.get("reason", "Unknown"), detail=failed.get("message", ""))
-    problems = tuple(_warnings(status.get("conditions") or ()))
-    finished = conditions.read_time(status.get("completionTime"))
-    ending = Ending(state, finished, failure if state == "Failed" else None, problems)
+    ended = status | {
+        "state": state,
+        "startTime": status.get("startTime") or job["metadata"]["creationTimestamp"],
+        "reason": failed.get("reason"),
+        "message": failed.get("message"),
+        "image": job["spec"].get("image"),
+    }
     history, model = folder.run / HISTORY, folder.run / MODEL
-    report = write_ended_job(
-        folder,
-        status.get("attempt") or 1,
-        conditions.read_time(status.get("startTime")) or created,
-        ending,
-        observations(history.read_bytes()),
-        model if model.exists() else None,
-        job["spec"].get("image"),
-    )
+    report = write_cluster_job(folder, ended, observations(history.read_bytes()), model if model.exists() else None)
     for received in (history, model):
         received.unlink(missing_ok=True)
     TensorBoard(folder.out, folder.read_plan().evaluation.metric).write(

@@ -24,6 +24,7 @@ def register(app: typer.Typer) -> None:
     """Add the command group `models` to the CLI."""
     group = typer.Typer()
     group.callback(invoke_without_command=True)(models)
+    group.command("list")(models)
     group.command()(get)
     group.command()(resend)
     group.command()(strip)

@@ -10,7 +10,7 @@ import typer
 from fedward_cli.commands.options import Job, Namespace, is_folder
 from fedward_cli.commands.terminal import progress_view, warn
 from fedward_cli.deprecated.output import Format, Output, show
-from fedward_cli.errors import FAILED
+from fedward_cli.errors import FAILED, printable
 
 
 def register(app: typer.Typer) -> None:
@@ -31,10 +31,14 @@ def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -
     try:
         for progress in follow_run(Path(job)) if is_local else follow_job(job, namespace, view.say):
             view.show(progress)
+            if progress.outcome == "Completed":
+                break
             if progress.outcome:
-                raise typer.Exit(0 if progress.outcome == "Completed" else FAILED)
+                raise typer.Exit(FAILED)
     finally:
         view.close()
+    if output is Format.TEXT and not is_local:
+        warn(f"for the model and its final scores, run: fedward report {job} -n {progress.namespace}")
 
 
 def report(
@@ -74,9 +78,23 @@ def report(
     weights = folder / "model.safetensors"
     model = str(weights) if weights.exists() else None
     if output is Format.TEXT:
+        if not is_local:
+            _summarise(folder)
         typer.echo(written if is_local else f"model:  {model or 'none'}\nreport: {written}")
     else:
         show(output, {"folder": str(folder), "model": model, "report": str(written)})
+
+
+def _summarise(folder: Path) -> None:
+    """Print the scores and findings of a fetched job, as a local run does when it ends."""
+    from fedward_cli.records import read_result
+    from fedward_cli.terminal import summary
+
+    result = read_result(folder)
+    for line in summary.scores(result, folder):
+        typer.echo(printable(line))
+    for line in summary.findings(result, folder):
+        warn(line)
 
 
 def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: Format) -> None:

@@ -25,7 +25,7 @@ from fedward_cli.commands.options import (
 )
 from fedward_cli.commands.terminal import progress_view, warn
 from fedward_cli.deprecated.output import Format, Output, show
-from fedward_cli.errors import FAILED, INTERRUPTED, printable
+from fedward_cli.errors import FAILED, INTERRUPTED, InputError, printable
 
 if TYPE_CHECKING:
     from fedward_cli.jobs.job_file import JobFile
@@ -124,8 +124,18 @@ def plan(
     train_alone: TrainAlone = False,
     targets: Targets = None,
     root: Root = None,
+    namespace: Annotated[
+        str | None,
+        typer.Option("--namespace", "-n", help="Show the hub's plan of the FederatedJob SOURCE in this namespace."),
+    ] = None,
 ) -> None:
     """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
+    if namespace:
+        changes = (arguments, sites, overrides, effort, include, external_sites, train_alone, targets, root)
+        if any(changes) or rounds is not None or test_fraction is not None:
+            raise InputError("--namespace shows a plan that the hub has made, so leave out the options that change it")
+        _show_plan_of_hub(source, namespace, output)
+        return
     from fedward_cli.deprecated.documents import of_plan
     from fedward_cli.jobs.automatic import configure_job
     from fedward_cli.local.plan import caveats, plan_document
@@ -154,6 +164,24 @@ def plan(
     typer.echo(plan_document(job), nl=False)
     for line in caveats(job):
         warn(line)
+
+
+def _show_plan_of_hub(name: Path | None, namespace: str, output: Format) -> None:
+    from fedward_cli.cluster.kubectl import find_job, kubectl
+    from fedward_cli.cluster.plans import read_plan
+    from fedward_cli.jobs.yaml_text import dump_all
+    from fedward_cli.local.plan import shown_plan
+
+    if name is None or name.is_file():
+        raise InputError(f"--namespace needs the name of a job; `kubectl get fjob -n {namespace}` lists them")
+    job = find_job(str(name), namespace, kubectl)
+    document = {"plan": shown_plan(read_plan(job, kubectl))}
+    if choices := job.get("status", {}).get("choices"):
+        document["choices"] = choices
+    if output is Format.TEXT:
+        typer.echo(dump_all([document]), nl=False)
+    else:
+        show(output, document)
 
 
 def _save(job: JobFile, file: Path) -> None:

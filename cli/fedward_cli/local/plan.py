@@ -51,13 +51,7 @@ def plan_document(job: JobFile) -> str:
         return dump_all([{"spec": spec}])
     plan = job.check_local().plan() if job.policies else job.plan()
     model = None if _missing_packages(job) else create_first_model(plan, job.path)
-    shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True)
-    for path in fields_ignored_by_bundles(plan.sections) if plan.model.bundle else unused_fields(plan):
-        _remove(shown, path)
-    for source in ("script", "bundle"):
-        if source in shown["model"]:
-            shown["model"][source]["files"] = sorted(shown["model"][source]["files"])
-    document: dict[str, Any] = {"plan": shown}
+    document: dict[str, Any] = {"plan": shown_plan(plan)}
     if job.policies:
         document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
     if model is not None:
@@ -69,6 +63,17 @@ def plan_document(job: JobFile) -> str:
     if job.configuration:
         document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
     return dump_all([document])
+
+
+def shown_plan(plan: Plan) -> dict[str, Any]:
+    """Return the fields of a plan that have an effect, with the names of its files instead of their contents."""
+    shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True)
+    for path in fields_ignored_by_bundles(plan.sections) if plan.model.bundle else unused_fields(plan):
+        _remove(shown, path)
+    for source in ("script", "bundle"):
+        if source in shown["model"]:
+            shown["model"][source]["files"] = sorted(shown["model"][source]["files"])
+    return shown
 
 
 def _remove(section: Any, path: str) -> None:

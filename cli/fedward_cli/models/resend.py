@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import hashlib
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel
 
-from fedward_cli.cluster.kubectl import ClusterError, Object, find, find_job, kubectl
+from fedward_cli.cluster.kubectl import ClusterError, Object, find_job, kubectl
+from fedward_cli.cluster.plans import read_plan
 from fedward_cli.errors import InputError
-from fedward_operator import conditions, naming
-from fedward_protocol.plan import Plan, ScoreNoise, explain_unreadable
+from fedward_operator import conditions
+from fedward_protocol.plan import Plan, ScoreNoise
 from fedward_protocol.plan.evaluation import SCORE_EPSILONS
 
 _LONGEST_NAME = 40
@@ -28,13 +29,7 @@ def find_completed(name: str, namespace: str | None) -> tuple[Object, Plan]:
     job = find_job(name, namespace, kubectl)
     if not conditions.holds(job.get("status", {}).get("conditions", ()), "Completed"):
         raise ClusterError(f"{name} has not completed, so it has delivered no model; see `fedward watch {name}`")
-    stored = find(kubectl, "configmap", naming.plan(name), job["metadata"]["namespace"])
-    if stored is None:
-        raise ClusterError(f"the ConfigMap {naming.plan(name)} with the job's plan is gone; restore it")
-    try:
-        return job, Plan.parse(stored["data"]["plan.json"].encode())
-    except ValidationError as error:
-        raise ClusterError(explain_unreadable(error)) from error
+    return job, read_plan(job, kubectl)
 
 
 def delivery_job(job: Object, plan: Plan, site: str) -> Object:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fedward_cli.records import Result, Score
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
-from fedward_cli.report.study import training_size
+from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.scores.known_metrics import known_metric
 
@@ -48,7 +48,8 @@ def comparison_note(split: SplitScores, result: Result) -> str:
     """
     if not split.gains():
         return ""
-    trained = sorted((site for site in result.sites if site.training_cases), key=lambda site: site.training_cases)
+    trained = [site for site in result.sites if site.training_cases and not is_left_out(site, result)]
+    trained.sort(key=lambda site: site.training_cases)
     if len(trained) < 2 or trained[0].training_cases == trained[1].training_cases:
         return STEPS_ALONE
     return f"The smallest site, {trained[0].name}, trained on {training_size(trained[0], result)}. {STEPS_ALONE}"

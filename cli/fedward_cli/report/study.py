@@ -100,7 +100,8 @@ def study_section(result: Result, board: list[SplitScores], settings: Mapping[st
 def _flow(result: Result, board: list[SplitScores]) -> Table:
     scored = {each.split: each for each in board}
     trained = [site for site in result.sites if not site.is_external]
-    columns = {"training": {site.name: _training(site, result) for site in trained} if result.rounds_planned else {}}
+    counted = [site for site in trained if result.rounds_planned and not is_left_out(site, result)]
+    columns = {"training": {site.name: _training(site, result) for site in counted}}
     members: dict[Split, list[SiteResult]] = {
         "validation": trained,
         "test": trained if "test" in scored else [],
@@ -121,6 +122,11 @@ def _flow(result: Result, board: list[SplitScores]) -> Table:
 
 def _unusable(cases: int) -> str:
     return plural(cases, "case") if cases else "none reported"
+
+
+def is_left_out(site: SiteResult, result: Result) -> bool:
+    """Return whether a site should have trained, but all its updates were refused or missing."""
+    return result.rounds_done > 0 and not site.rounds and not site.is_external
 
 
 def training_size(site: SiteResult, result: Result) -> str:
@@ -177,6 +183,8 @@ def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
         "The table has only what the hospitals released. A hospital withholds counts below the minimum in its "
         "policy (minCases), so a few unusable cases may go unreported."
     )
+    if left_out := [site.name for site in result.sites if is_left_out(site, result)]:
+        yield f"No update of {', '.join(left_out)} is in the model, so those training cases are not counted."
     if result.network and result.network.is_secure:
         yield "Secure aggregation hides the number of training cases."
     if folds := [f"{site.validation_fold} at {site.name}" for site in result.sites if site.validation_fold is not None]:

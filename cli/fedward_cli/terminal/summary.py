@@ -60,15 +60,20 @@ def scores(result: Result, folder: Path) -> Iterator[str]:
         yield "No site reported a score of this model."
 
 
-def problems(result: Result, folder: Path) -> Iterator[str]:
-    """Yield the lines with a run's errors, warnings and notes.
-
-    A last line says how to resume a stopped run, or where the logs of a failed run are.
-    """
+def findings(result: Result, folder: Path) -> Iterator[str]:
+    """Yield the lines with a run's errors, warnings and notes."""
     for finding in findings_of(result, folder):
         yield f"{finding.severity}: {finding} [{finding.code}]"
         if finding.severity != "note" or finding.code == LABELS_CONTRADICTED:
             yield from _pages(finding, folder)
+
+
+def problems(result: Result, folder: Path) -> Iterator[str]:
+    """Yield the lines with a local run's findings.
+
+    A last line says how to resume a stopped run, or where the logs of a failed run are.
+    """
+    yield from findings(result, folder)
     if result.state == "Stopped":
         yield "stopped; run the same command again to resume"
     elif result.state == "Failed":

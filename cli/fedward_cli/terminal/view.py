@@ -95,7 +95,8 @@ class Lines(View):
             self._milestone, self._position, self._written_at = milestone, position, now
             self.say(_summary(progress, left) + prepared)
         for site in progress.sites:
-            problem = "" if site.state in _HEALTHY and not site.reason else _why(site) or site.state
+            is_healthy = site.state in _HEALTHY and site.reason in ("", site.state)
+            problem = "" if is_healthy else _why(site) or site.state
             if problem != self._problems.get(site.name, "") and progress.outcome is None:
                 why = f" ({problem})" if problem not in ("", site.state) else ""
                 self.say(f"site {site.name}: {site.state}{why}")
@@ -218,6 +219,8 @@ def _tally(sites: Sequence[SiteProgress]) -> Text:
 def _summary(progress: Progress, seconds_left: float | None) -> str:
     there = sum(site.state in _HEALTHY and site.state != "Absent" for site in progress.sites)
     score = _score(progress, progress)
+    is_healthy = progress.state in ("Training", "Aggregating", "Evaluating")
+    repeats_round = progress.message == f"round {progress.round} of {progress.rounds}"
     parts = (
         f"{progress.name}: {progress.state}",
         f"round {progress.round}/{progress.rounds}" if progress.rounds and progress.round else "",
@@ -225,8 +228,7 @@ def _summary(progress: Progress, seconds_left: float | None) -> str:
         f"{progress.label or progress.metric} {score}" if score else "",
         in_words(seconds_left) if seconds_left is not None else "",
         "each site now trains alone for comparison" if progress.is_comparing else "",
-        # A healthy state's message repeats the round.
-        progress.message if progress.state not in ("Training", "Aggregating", "Evaluating") else "",
+        "" if is_healthy or repeats_round else progress.message,
     )
     return ", ".join(filter(None, parts))
 

@@ -7,13 +7,12 @@ import json
 import os
 import signal
 import sys
-from datetime import datetime
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.observation.outcome import Ending, write_ended_job
-from fedward_cli.records import Problem
+from fedward_cli.observation.cluster_job import write_cluster_job
 from fedward_cli.tracking.metrics import Metrics
 from fedward_cli.tracking.track import SETTINGS, track
 from fedward_protocol.plan import Plan
@@ -47,39 +46,26 @@ def main() -> int:
         return 0 if track(chosen.folder, None, None, say, on_attempt=metrics.record) else 1
 
 
-def collect(volume: Path, plan_file: Path, status: dict[str, str], folder: Folder) -> None:
+def collect(volume: Path, plan_file: Path, status: dict[str, Any], folder: Folder) -> None:
     """Write the folder of a FederatedJob that has ended, without the updates of single sites.
 
     Args:
         volume: The aggregator's journal and models, read-only.
         plan_file: The job's plan.
-        status: `state`, `attempt`, `startTime`, `completionTime`, `reason`, `message` and `tracking` of the job,
-            and its `image` if it has its own.
+        status: How the job ended, as for `write_cluster_job`, and its settings for `tracking`.
         folder: The output folder, which is filled like the folder of a local run.
     """
     plan = Plan.parse(plan_file.read_bytes())
     folder.make()
     folder.plan.write_bytes(plan.canonical())
     (folder.run / SETTINGS).write_text(json.dumps(status["tracking"]))
-    started, finished = (_time(status.get(name)) for name in ("startTime", "completionTime"))
-    if status["state"] == "Completed":
-        ending = Ending("Completed", finished)
-    else:
-        failure = Problem(reason=status.get("reason") or "Unknown", detail=status.get("message") or "")
-        ending = Ending("Failed", finished, failure)
-    attempt = max(1, int(status["attempt"]))
-    image = status.get("image")
     try:
         with reading(volume, plan) as left:
-            write_ended_job(folder, attempt, started, ending, left.history, left.model, image)
+            write_cluster_job(folder, status, left.history, left.model)
     except FileNotFoundError:
-        if ending.state == "Completed":
+        if status["state"] == "Completed":
             raise
-        write_ended_job(folder, attempt, started, ending, (), None, image)  # it failed before its first round
-
-
-def _time(text: str | None) -> datetime | None:
-    return datetime.fromisoformat(text) if text else None
+        write_cluster_job(folder, status, (), None)  # it failed before its first round
 
 
 def read_credentials(folder: Path) -> None:

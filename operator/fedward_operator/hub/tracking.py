@@ -10,6 +10,7 @@ import logging
 
 from fedward_operator import naming
 from fedward_operator.api.job import CREDENTIALS, FederatedJobSpec
+from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubCaches, own
 from fedward_operator.hub.children import TRACKER, Manifest, Owner, child_manifest, pod_labels, pod_selector
 from fedward_operator.hub.observed import Decision, Stage, Tracker
@@ -22,6 +23,8 @@ from fedward_operator.pods import TMP, Problem, explain_refusal, mount, restrict
 
 _DEADLINE_S = 24 * 3600
 """How long an unavailable server is retried."""
+_REPORTED = ("DatasetsValid", cautions.CONDITION)
+"""The conditions whose warnings belong in the report, and are not in the aggregator's journal."""
 
 _log = logging.getLogger(__name__)
 
@@ -117,6 +120,7 @@ class TrackerReconciler:
             "completionTime": status["completionTime"],
             "reason": decision.why and decision.why.reason,
             "message": decision.why and decision.why.message,
+            "conditions": [each for each in status.get("conditions") or () if each["type"] in _REPORTED],
         }
         try:
             await self._client.apply(kinds.NETWORK_POLICY, network_policy(owner, self._settings), force=True)

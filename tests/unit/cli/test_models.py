@@ -118,6 +118,7 @@ def test_the_researchers_file_completes_a_missed_delivery(tmp_path, get, command
         tmp_path, liver_plan(local=("head",)), {"local.safetensors": save({"head": np.full(2, 5, "f4")})}, "StorageFull"
     )
     assert "no weights: StorageFull" in command("models", "--from", tmp_path).out
+    assert "no weights: StorageFull" in command("models", "list", "--from", tmp_path).out
     assert "--weights" in get(code=2).err
     sent = tmp_path / "sent"
     sent.write_bytes(WEIGHTS[:-1])

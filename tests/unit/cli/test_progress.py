@@ -237,3 +237,11 @@ def test_a_hundred_sites_fit_a_terminal_with_problems_and_awaited_sites_first():
     assert len(screen.getvalue().splitlines()) < 24
     assert re.findall(r"site-\d+", screen.getvalue())[:3] == ["site-99", "site-98", "site-00"]
     assert "82 more: 82 Submitted" in screen.getvalue()
+
+
+def test_a_site_that_begins_to_train_gets_one_line():
+    lines = []
+    view = Lines(lines.append)
+    for state in (("Starting",), ("Training", "Training"), ("Training",)):
+        view.show(of_job(job(sites=[site("north", *state)])))
+    assert [line.split(" ", 1)[1] for line in lines[1:]] == ["site north: Starting", "site north: Training"]

@@ -318,3 +318,11 @@ def test_if_only_the_last_model_was_scored_without_a_channel_all_of_its_sites_co
     records[-1].metrics["without_pet"] = Mean(sum=1.2, count=2)
 
     assert "0.300 without pet" in Page(runs.write(tmp_path, runs.result(network=network), records)).text
+
+
+def test_the_model_card_counts_no_training_cases_of_a_site_without_an_accepted_update(tmp_path):
+    rounds = {"north": 6, "south": 1, "east": 0}
+    sites = tuple(SiteResult(name=name, training_cases=40, rounds=count) for name, count in rounds.items())
+    write_report(runs.write(tmp_path, runs.result().model_copy(update={"sites": sites})))
+    card = (tmp_path / "model-card.md").read_text()
+    assert ("| 80 cases" in card, "120 cases" in card, "No update of east" in card) == (True, False, True)

@@ -3,13 +3,14 @@
 import json
 from dataclasses import replace
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 from tests.unit.operator.hub.factories import NOON, UID, SimulatedJob, aggregator, observed, site_job, spec
 
 from fedward_operator.api.job import Tracking
 from fedward_operator.hub import tracking
-from fedward_operator.hub.cache import HubSettings, Owner
+from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
 from fedward_operator.hub.decide import Tracker, decide
 from fedward_operator.pods import Problem
 
@@ -101,3 +102,22 @@ def test_a_job_whose_time_to_live_is_over_stays_until_it_is_logged_but_not_forev
 
     assert decision.expired is expired
     assert expired or decision.again_s
+
+
+async def test_the_tracker_receives_the_warnings_that_only_the_status_has():
+    applied = {}
+
+    async def apply(kind, manifest, force):
+        applied[kind.name] = manifest
+
+    warnings = [{"type": "DatasetsValid", "status": "True"}, {"type": "SettingsChecked", "status": "False"}]
+    status = SimulatedJob().after(**DONE, tracker=Tracker(True)).status
+    decision = decide(observed(status, NOON, **DONE, tracker=Tracker(True)))
+    job = {"status": status | {"conditions": [*status["conditions"], *warnings]}}
+    caches = HubCaches(lambda _: None, lambda _: None, lambda _: None, lambda: NOON)
+    reconciler = tracking.TrackerReconciler(SimpleNamespace(apply=apply), caches, replace(SETTINGS, tracker_image="t"))
+
+    await reconciler.reconcile(OWNER, job, WANTED, decision)
+
+    (collect,) = applied["Job"]["spec"]["template"]["spec"]["initContainers"]
+    assert json.loads(collect["args"][-1])["conditions"] == warnings

@@ -1,0 +1,30 @@
+"""Read the plan that the hub has made for a FederatedJob."""
+
+from __future__ import annotations
+
+from pydantic import ValidationError
+
+from fedward_cli.cluster.kubectl import ClusterError, Kubectl, Object, find
+from fedward_operator import conditions, naming, reasons
+from fedward_protocol.plan import Plan, explain_unreadable
+
+
+def read_plan(job: Object, run: Kubectl) -> Plan:
+    """Read a job's plan from its ConfigMap.
+
+    Raises:
+        ClusterError: The job is not planned yet, or its plan is gone or from a newer release.
+    """
+    name, namespace = job["metadata"]["name"], job["metadata"]["namespace"]
+    admitted = conditions.find((job.get("status") or {}).get("conditions") or (), "Admitted") or {}
+    is_planned = admitted.get("status") == "True"
+    stored = find(run, "configmap", naming.plan(name), namespace)
+    if stored is None and is_planned:
+        raise ClusterError(f"the ConfigMap {naming.plan(name)} with the job's plan is gone; restore it")
+    if stored is None or admitted.get("reason") == reasons.NAME_TAKEN:
+        cause = admitted.get("message") or "the hub has not looked at it"
+        raise ClusterError(f"{name} has no plan yet: {cause}; follow it with `fedward watch {name} -n {namespace}`")
+    try:
+        return Plan.parse(stored["data"]["plan.json"].encode())
+    except ValidationError as error:
+        raise ClusterError(explain_unreadable(error)) from error

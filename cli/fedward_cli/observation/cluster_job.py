@@ -1,0 +1,66 @@
+"""Write the results of a FederatedJob from its status, for `fedward report` and for the MLflow tracker alike."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.observation.outcome import Ending, write_ended_job
+from fedward_cli.records import WARNINGS, DataWarning, Problem, Warnings, write_record
+from fedward_operator import conditions, reasons
+from fedward_operator.hub import cautions
+from fedward_protocol.wire import federation_pb2 as pb
+
+_DIFFERENCE = re.compile(r"(?P<code>\w+) \((?P<sites>[^()]+)\)")
+_COUNTS = re.compile(r"(?P<site>[\w-]+): (?P<counts>\w+ \d+(, \w+ \d+)*)")
+_REMEDY = "Look it up in docs/reference/data-warnings.md. At the hospital, fedward data check shows the details."
+
+
+def write_cluster_job(
+    folder: Folder, status: Mapping[str, Any], history: Iterable[pb.Observation], model: Path | None
+) -> Path:
+    """Fill a folder that has the plan of an ended job like that of a local run, and return its report.
+
+    Args:
+        status: The job's `state`, `attempt`, `startTime`, `completionTime` and `conditions`, the `reason` and `message`
+            of its failure, and its `image` if it has its own. Only `state` is required.
+        history: The aggregator's messages, the status first.
+        model: The delivered model, if there is one.
+    """
+    current = status.get("conditions") or ()
+    inspected = conditions.find(current, "DatasetsValid") or {}
+    if inspected.get("reason") == reasons.WARNINGS_FOUND:
+        write_record(folder.out / WARNINGS, Warnings(warnings=tuple(data_warnings(inspected.get("message", "")))))
+    doubts = conditions.find(current, cautions.CONDITION)
+    failure = Problem(reason=status.get("reason") or "Unknown", detail=status.get("message") or "")
+    ending = Ending(
+        state=status["state"],
+        finished_at=conditions.read_time(status.get("completionTime")),
+        failure=failure if status["state"] == "Failed" else None,
+        problems=(Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=doubts.get("message", "")),) if doubts else (),
+    )
+    started_at = conditions.read_time(status.get("startTime"))
+    attempt = int(status.get("attempt") or 1)
+    return write_ended_job(folder, attempt, started_at, ending, history, model, status.get("image"))
+
+
+def data_warnings(summary: str) -> Iterator[DataWarning]:
+    """Parse the hub's summary of the data, such as `SpacingDiffers (north, south); north: LabelMapEmpty 9`.
+
+    A part in another form, such as the end of a shortened summary, keeps its text under the code WarningsFound.
+    """
+    for part in filter(None, summary.split("; ")):
+        if found := _DIFFERENCE.fullmatch(part):
+            message = f"the comparison of the hospitals' data reported {found['code']}"
+            sites = tuple(found["sites"].split(", "))
+            yield DataWarning(code=found["code"], sites=sites, message=message, remedy=_REMEDY)
+        elif found := _COUNTS.fullmatch(part):
+            for code, count in map(str.split, found["counts"].split(", ")):
+                message = f"the inspection of the data reported {code}, with a count of {count}"
+                yield DataWarning(code=code, sites=(found["site"],), message=message, remedy=_REMEDY)
+        else:
+            message = f"the hospitals' data had further warnings: {part}"
+            yield DataWarning(code=reasons.WARNINGS_FOUND, sites=(), message=message, remedy=_REMEDY)
