@@ -10,6 +10,7 @@ from fedward_cli.records import DataWarning
 from fedward_cli.records.preparation import common_statement
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed, solved_by
+from fedward_protocol.datasets.notices import SEE_CHECK
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Training
 
@@ -29,7 +30,8 @@ class Finding:
     def __str__(self) -> str:
         warning = self.warning
         cases = f" ({listed(self.cases, 3)})" if self.cases else ""
-        remedy = "".join(f"\n    {line}" for line in (warning.remedy, self.hint) if line)
+        advice = warning.remedy.removesuffix(SEE_CHECK) if self.hint else warning.remedy
+        remedy = "".join(f"\n    {line}" for line in (advice, self.hint) if line)
         return f"{listed(warning.sites)}: {warning.code}: {warning.message}{cases}{remedy}"
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
 from fedward_imaging.datasets.tables.table import Table
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.notices import SEE_CHECK, NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 Labels = Mapping[str, frozenset[int]]
@@ -177,6 +177,11 @@ class Notice:
     cases: tuple[str, ...] = ()
     setting: str = ""
     alternatives: tuple[str, ...] = ()
+
+    @property
+    def remedy_without_setting(self) -> str:
+        """The remedy for logs, summaries and reports, in which `setting` does not follow it."""
+        return self.remedy + SEE_CHECK if self.remedy.endswith(":") else self.remedy
 
 
 def notice_about(

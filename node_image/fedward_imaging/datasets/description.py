@@ -133,9 +133,13 @@ class Description:
         return sorted(_placeholders(self.scan_paths) & _placeholders(self.mask_paths) - {CHANNEL})
 
 
+class DescriptionError(RefusedError):
+    """dataset.json is invalid, or does not fit the folder."""
+
+
 def invalid(detail: str, remedy: str = "") -> RefusedError:
     """Return the error for an invalid dataset.json. `detail` continues a sentence that begins with "dataset.json"."""
-    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{DESCRIPTION} {detail}", remedy)
+    return DescriptionError(Reason.DATASET_FORMAT_UNKNOWN, f"{DESCRIPTION} {detail}", remedy)
 
 
 def misnamed_files(root: Path, wanted: str) -> list[str]:

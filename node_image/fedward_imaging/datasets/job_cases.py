@@ -157,4 +157,4 @@ def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[Notice]
         if each.problem is not None:
             _log.warning("case %s cannot be used: %s", each.case.name, each.problem)
     for notice in notices:
-        _log.warning("%s (%d): %s. %s", notice.code, notice.count, notice.message, notice.remedy)
+        _log.warning("%s (%d): %s. %s", notice.code, notice.count, notice.message, notice.remedy_without_setting)

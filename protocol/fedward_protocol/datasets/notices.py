@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+SEE_CHECK = " `fedward data check` prints the line to copy."
+"""Takes the place of a line for dataset.json wherever that line, which may name files or columns, is not shown."""
+
 
 class NoticeCode(StrEnum):
     """What is suspicious about a data set that can still be trained on."""

@@ -10,15 +10,22 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.discovery.masks import is_modality
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_parts
 from fedward_imaging.datasets.splits.split_names import is_container, split_within
 from fedward_imaging.datasets.tables.columns import class_in
-from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of
+from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, words_of
+from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 
 _UNLABELLED = re.compile(r"unlabell?ed", re.IGNORECASE)
 _FEW_CLASSES = 5
+_MOST_DEEP_CLASSES = 20
+_ACQUISITION = re.compile(
+    r"left|right|[lr]|o[ds]|[lr]?(cc|mlo)|ap|pa|frontal|lat(eral)?|ax(ial)?|cor(onal)?|sag(ittal)?|\d+x|\d{4,}"
+    r"|pre|post|baseline|follow|up|followup|arterial|venous|native|anat|func|(study|visit|series|session|ses)\d*"
+)
 
 _Folders = list[str]
 
@@ -78,23 +85,41 @@ def _without_outer_folders(paths: Sequence[_Folders], classes: Sequence[str]) ->
 
 
 def _class_level(paths: Sequence[_Folders], classes: Sequence[str]) -> int:
-    """Return the folder level of the classes: 0, or 1 if the same few classes recur inside the outer folders."""
-    pairs = {(path[0], path[1]) for path in paths if len(path) > 1}
+    """Return the folder level of the classes: 0, or a deeper one whose few names recur inside the outer folders."""
+    if _has_inner_classes(paths, 1, classes):
+        return 1
+    # Folders of patients may lie between the two levels, as in wrist/patient7/fractured.
+    for level in range(2, max(map(len, paths), default=0)):
+        names = [path[level] for path in paths if len(path) > level]
+        are_few = len(set(names)) <= _MOST_DEEP_CLASSES and 2 * len(names) > len(paths)
+        if are_few and not all(map(_is_acquisition, set(names))) and _has_inner_classes(paths, level, classes):
+            return level
+    return 0
+
+
+def _is_acquisition(name: str) -> bool:
+    """Return whether a folder is named after a view, a side, a sequence or a visit."""
+    return all(_ACQUISITION.fullmatch(word) or is_modality(channel_name(word)) for word in words_of(name))
+
+
+def _has_inner_classes(paths: Sequence[_Folders], level: int, classes: Sequence[str]) -> bool:
+    """Return whether the folders at `level` are the classes instead of the outermost ones. Refuse if both may be."""
+    pairs = {(path[0], path[level]) for path in paths if len(path) > level}
     outer = sorted({first for first, _ in pairs})
     inner = Counter(second for _, second in pairs)
     # Each patient may have scans of only one class.
     recur = len(outer) > 1 and len(inner) > 1 and 2 * sum(count > 1 for count in inner.values()) > len(inner)
     if not recur:
-        return 0
+        return False
     wanted = set(map(class_name, classes))
-    for level, names in enumerate((outer, inner)):
+    for names in (outer, inner):
         if not wanted.isdisjoint(map(class_name, names)):
-            return level
+            return names is inner
     are_many_in_few = len(inner) >= MANY_PATIENTS > len(outer)
     if _are_numbered_patients(inner) and (are_many_in_few or not differ_only_in_numbers(outer)):
-        return 0
+        return False
     if differ_only_in_numbers(outer) and len(outer) >= MANY_PATIENTS > len(inner):
-        return 1
+        return True
     choices = [setting("classFolders", sorted(names)) for names in (outer, inner) if len(names) <= 4 * MANY_PATIENTS]
     raise competing("the folders of two levels may be the classes", choices or [setting("classFolders", ["NAME"])])
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
@@ -19,7 +20,7 @@ from fedward_imaging.datasets.cases import (
     Unused,
     notice_about,
 )
-from fedward_imaging.datasets.description import DESCRIPTION, Description, find_description
+from fedward_imaging.datasets.description import DESCRIPTION, Description, DescriptionError, find_description
 from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET, from_folders, from_tables
 from fedward_imaging.datasets.discovery.layouts import detect_layout, find_cases
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
@@ -34,6 +35,7 @@ from fedward_imaging.datasets.discovery.unlabelled import (
     scan_files,
 )
 from fedward_imaging.datasets.files import count_kinds, walk
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError, descriptions_for, setting
 from fedward_imaging.datasets.splits.proposals import resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
@@ -44,7 +46,8 @@ from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading
 from fedward_imaging.datasets.tables.table_search import Candidates, find_tables, has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
-from fedward_imaging.datasets.words import folder_words
+from fedward_imaging.datasets.words import folder_words, words_of
+from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -54,6 +57,7 @@ FOLDERS_FORMAT = "folders"
 
 TableReader = Callable[[Candidates, RowIndex, Folder, Wanted, Description], Reading | None]
 
+_DOMAIN = re.compile("source|domain|(un)?(labell?ed|annotated|segmented)")
 _FEWEST_IN_UNASKED_FOLDER = 5
 """If the job names no target, folders count as classes only if they hold at least this many scans on average."""
 
@@ -152,9 +156,12 @@ def find_segmented(root: Path, layout: str) -> Folder:
     try:
         return find_cases(root, layout)
     except UndescribedError as refused:
-        classified = None
-        with suppress(RefusedError):
+        try:
             classified = None if refused.has_masks else _unasked(root, layout, refused)
+        except RefusedError as other:
+            if _is_about_declaration(other):
+                raise
+            classified = None
         if classified is None:
             raise
     cause = "the folder has classes but no masks"
@@ -184,6 +191,8 @@ def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Fo
     except RefusedError as refused:
         if not has_masks and (is_meant or (refusal and isinstance(refused, ExplainedError))):
             raise
+        if not has_masks and isinstance(refusal, UndescribedError) and _is_about_declaration(refused):
+            raise
         return None
     if is_meant:
         return folder
@@ -196,6 +205,11 @@ def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Fo
         if _has_evident_classes(folder, has_masks=has_masks) and not _has_class_of_masks(folder, refusal)
         else None
     )
+
+
+def _is_about_declaration(refused: RefusedError) -> bool:
+    """Return whether the fault lies in dataset.json or in a split, and not in the folder's layout."""
+    return isinstance(refused, DescriptionError) or refused.reason is Reason.MALFORMED
 
 
 def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
@@ -233,7 +247,23 @@ def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
     are_numbered = all(any(map(str.isdecimal, name)) for name in classes)
     are_versions = 2 * len({path.name for case in folder.cases for path in case.files}) <= len(folder.cases)
     are_modalities = all(any(map(is_modality, folder_words(name))) for name in classes)
-    return not (has_masks and (are_numbered or are_versions or are_modalities))
+    return not (has_masks and (are_numbered or are_versions or are_modalities or _are_domains(folder.cases)))
+
+
+def _are_domains(cases: Sequence[Case]) -> bool:
+    """Return whether the supposed classes are parts of a segmentation data set, and not findings.
+
+    They are if a folder is named like source/ or unlabelled/, or if each holds the scans of another modality.
+    """
+    last_words: dict[str, set[str]] = defaultdict(set)
+    for case in filter(lambda case: case.is_labelled, cases):
+        for name in case.classes.values():
+            last_words[name].update(words_of(stem_of(case.files[0].name))[-1:])
+    if any(_DOMAIN.fullmatch(word) for name in last_words for word in folder_words(name)):
+        return True
+    distinct = set().union(*last_words.values())
+    have_one_each = len(distinct) > 1 and all(len(words) == 1 for words in last_words.values())
+    return have_one_each and all(is_modality(channel_name(word)) or word.endswith(("t1", "t2")) for word in distinct)
 
 
 def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
@@ -253,6 +283,9 @@ def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
     is_evident = folder.is_table_chosen if folder.table else _has_evident_classes(folder, has_masks=True)
     if not is_evident and not folder.declared_targets:
         return None
+    masks = {case.label.path for case in pairs.cases if case.label}
+    if not (folder.table or folder.declared_targets) and masks <= {path for case in folder.cases for path in case.files}:
+        return None  # the masks would be classified as scans
     classified = {(case.image_files, case.patient, case.side) for case in folder.cases if case.classes}
     drawn = {(case.image_files, case.patient, case.side) for case in pairs.cases if case.label}
     return None if classified == drawn and have_sizes_of_scans(pairs) else folder

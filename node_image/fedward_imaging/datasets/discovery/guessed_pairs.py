@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_no
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan, without_object_masks
 from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
 from fedward_imaging.datasets.discovery.masks import is_label_file, is_modality
-from fedward_imaging.datasets.discovery.pairing import find_partners
+from fedward_imaging.datasets.discovery.pairing import Partners, find_partners, only_loose_reading
 from fedward_imaging.datasets.discovery.suggestions import WRITE_TABLE, Link, Suggestions
 from fedward_imaging.datasets.discovery.unlabelled import (
     chosen_scans,
@@ -37,6 +37,8 @@ from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.notices import NoticeCode
 
 _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
+
+_Match = Callable[[Path, Sequence[Path], Sequence[Path]], Partners]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,7 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     images = without_object_masks(image_files(files))
     pairing = _first_pairing(root, images, description)
     _refuse_task_numbers(images, pairing)
+    pairing = pairing or _loose_pairing(root, images, description)
     if pairing is None:
         return None
     suggestions = Suggestions(description, files)
@@ -103,7 +106,15 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     return CaseList(tuple(cases), pairing.channels, notices=notices, unused=tests)
 
 
-def _first_pairing(root: Path, images: Sequence[Path], description: Description) -> _Pairing | None:
+def _loose_pairing(root: Path, images: Sequence[Path], description: Description) -> _Pairing | None:
+    """Pair masks that are not named after their scans, if a single reading pairs them all and the sizes agree."""
+    pairing = _first_pairing(root, images, description, only_loose_reading)
+    return pairing if pairing and rivals.have_sizes_of_masks(pairing.links) else None
+
+
+def _first_pairing(
+    root: Path, images: Sequence[Path], description: Description, match: _Match = find_partners
+) -> _Pairing | None:
     """Try several guesses of which images are masks, and return one pairing of masks with scans, or None.
 
     The first unambiguous pairing that covers most files is taken. Without one, the pairing that gives the most scans a
@@ -117,7 +128,7 @@ def _first_pairing(root: Path, images: Sequence[Path], description: Description)
         masks = _chosen_masks(root, [path for path in images if path in every_mask], description)
         others = [path for path in images if path not in every_mask]
         if masks and others:
-            pairing = _best_pairing(root, chosen_scans(root, others, description), masks, description)
+            pairing = _best_pairing(root, chosen_scans(root, others, description), masks, description, match)
             pairs_most = 2 * len(pairing.partners) > max(len(masks), len(pairing.scans))
             if pairs_most and not _why_unclear(root, pairing, description):
                 return pairing
@@ -157,7 +168,9 @@ def _chosen_masks(root: Path, masks: list[Path], description: Description) -> li
     return [path for path in masks if not texts or any(mentions(root, path, text) for text in texts)]
 
 
-def _best_pairing(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> _Pairing:
+def _best_pairing(
+    root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description, match: _Match = find_partners
+) -> _Pairing:
     """Pair masks with scans, using the grouping into channels that pairs most masks.
 
     For example, CASE_0000 and CASE_0001 may be the channels of one scan, or two scans.
@@ -169,7 +182,7 @@ def _best_pairing(root: Path, scans: Sequence[Path], masks: Sequence[Path], desc
         files = tuple(case.files[0] for case in cases)
         spellings = dict.fromkeys([tuple(named_path(path, channels) for path in files), files])
         for paths in spellings:
-            partners = find_partners(root, paths, masks) if paths else {}
+            partners = match(root, paths, masks) if paths else {}
             pairings.append(_Pairing(channels, cases, masks, partners))
     return max(pairings, key=lambda pairing: pairing.score)
 

@@ -1,7 +1,8 @@
-"""Find the scan of each mask by their names.
+"""Find the scan of each mask by their paths, both for reading a folder and for suggesting its description.
 
 A mask and its scan have equal paths apart from the words that mark all masks or all scans, whichever those are:
 `images/1.png` and `Ground Truth/1.png`, `1.png` and `1_tumour.png`, `volume-1.nii` and `segmentation-1.nii`.
+Where that pairs nothing, a mask belongs to the only scan in its folder, or to the scan with which it shares its words.
 """
 
 from __future__ import annotations
@@ -24,6 +25,12 @@ The same holds for masks. Such words, like "image" or "mask", are ignored when f
 _MARKS_SET = 0.02
 """Masks form a separate set, such as those of a second organ, if at least this share has a word that no scan has."""
 
+_MOST_SCANS = 4
+"""If more scans than this share a mask's words, these words do not name a case."""
+
+Partners = dict[Path, list[int]]
+"""For each mask that fits any scan, the indices of these scans."""
+
 _Name = tuple[Words, Words]
 """The words of a file's folders, and of its own name."""
 
@@ -37,6 +44,64 @@ def find_partners(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> d
         found = _match(scan_names, [mask_names[path] for path in members])
         partners |= {path: positions for path, positions in zip(members, found, strict=True) if positions}
     return partners
+
+
+def loose_readings(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> tuple[Partners, Partners]:
+    """Pair masks that are not named after their scans in two ways: by their folders, and by their words."""
+    return _by_folder(scans, masks), _by_words(root, scans, masks)
+
+
+def only_loose_reading(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> Partners:
+    """Return the one of `loose_readings` that gives every mask a scan of its own, unless the other contradicts it."""
+    by_folder, by_words = loose_readings(root, scans, masks)
+    if any(found[0] not in by_words.get(mask, found) for mask, found in by_folder.items()):
+        return {}
+
+    def is_complete(partners: Partners) -> bool:
+        return len({found[0] for found in partners.values() if len(found) == 1}) == len(masks) > 1
+
+    if is_complete(by_folder):
+        return by_folder
+    return by_words if is_complete(by_words) and not _may_be_other_cases(root, scans, by_words) else {}
+
+
+def _by_folder(scans: Sequence[Path], masks: Sequence[Path]) -> Partners:
+    """Pair each mask with the only scan in the nearest folder around it that has any."""
+    below = defaultdict(list)
+    for index, scan in enumerate(scans):
+        for parent in scan.parents:
+            below[parent].append(index)
+    nearest = {mask: next((below[each] for each in mask.parents if each in below), []) for mask in masks}
+    return {mask: found for mask, found in nearest.items() if len(found) == 1}
+
+
+def _by_words(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> Partners:
+    """Pair each mask with the scans whose paths have the same words, in any order.
+
+    Only words that occur both in some scan's path and in some mask's path are compared.
+    """
+    words = {path: _word_set(root, path) for path in (*scans, *masks)}
+    common = {word for path in scans for word in words[path]} & {word for path in masks for word in words[path]}
+    by_words = defaultdict(list)
+    for index, scan in enumerate(scans):
+        by_words[words[scan] & common].append(index)
+    fitting = {mask: by_words[words[mask] & common] for mask in masks if words[mask] & common}
+    return {mask: found for mask, found in fitting.items() if 0 < len(found) <= _MOST_SCANS}
+
+
+def _may_be_other_cases(root: Path, scans: Sequence[Path], partners: Partners) -> bool:
+    """Return whether a scan and its mask each have a word that the other lacks, such as another number or side.
+
+    A word that all scans or all masks have, such as T2, does not count.
+    """
+    pairs = [(_word_set(root, scans[found[0]]), _word_set(root, mask)) for mask, found in partners.items()]
+    of_scans, of_masks = (frozenset.intersection(*side) for side in zip(*pairs, strict=True))
+    return any(scan - mask - of_scans and mask - scan - of_masks for scan, mask in pairs)
+
+
+def _word_set(root: Path, path: Path) -> frozenset[str]:
+    folders, stem = path_words(root, path)
+    return frozenset(folders + stem)
 
 
 def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:

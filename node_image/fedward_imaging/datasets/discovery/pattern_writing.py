@@ -38,17 +38,20 @@ _NAMED_BY = {"scanPath": CHANNEL, "maskPath": LABEL}
 _MOST_PATTERNS = 6
 
 
-def checked_patterns(base: Path, cases: Sequence[Case], files: Sequence[Path]) -> dict[str, Any]:
+def checked_patterns(
+    base: Path, cases: Sequence[Case], files: Sequence[Path], *, joins_labels: bool = False
+) -> dict[str, Any]:
     """Return the path patterns for dataset.json that describe `cases`, after checking them against `files`.
 
     The patterns may also match further scans that have no mask. The result is empty if no patterns fit.
+    With `joins_labels`, the patterns of the labels form one list, so that all masks are read alike.
     """
     wanted = {frozenset(case.files) for case in cases}
     has_masks = any(case.label or case.masks for case in cases)
     for groups in _groupings(base, cases):
         fitting = []
         for spells_affixes in (False, True):
-            fields = _fields(base, cases, groups, spells_affixes=spells_affixes)
+            fields = _fields(base, cases, groups, spells_affixes=spells_affixes, joins_labels=joins_labels)
             try:
                 found = described_cases(parse_description(base, fields), files).cases
             except RefusedError:
@@ -100,7 +103,7 @@ def _groupings(base: Path, cases: Sequence[Case]) -> Iterator[list[list[int]]]:
 
 
 def _fields(
-    base: Path, cases: Sequence[Case], groups: Sequence[Sequence[int]], *, spells_affixes: bool
+    base: Path, cases: Sequence[Case], groups: Sequence[Sequence[int]], *, spells_affixes: bool, joins_labels: bool
 ) -> dict[str, Any]:
     splits = splits_of_folders(base, cases)
     patterns: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
@@ -113,8 +116,9 @@ def _fields(
             texts = [_split_text(column, splits) or _text(column, variables) for column in folders]
             endings = {ending_of(path.name) for _, path in files[key, name, depth]}
             pattern = "/".join([*texts, _text(stems, variables)]) + (endings.pop() if len(endings) == 1 else ".*")
-            if pattern not in patterns[key][name]:
-                patterns[key][name].append(pattern)
+            own = patterns[key]["" if joins_labels and key == "maskPath" else name]
+            if pattern not in own:
+                own.append(pattern)
     return {key: _shortest_form(by_name, _NAMED_BY[key]) for key, by_name in patterns.items()}
 
 

@@ -50,7 +50,7 @@ def other_scans(
     for images in _alike(root, left_out, links):
         found = [(scan, mask) for scan, mask in pair(images) if mask in chosen]
         competing = {mask for scan, mask in found if _competes(root, scan.files[0], chosen[mask], mask)}
-        if 2 * len(competing) > len(chosen) and any(map(_has_size_of_mask, evenly(found, _SAMPLE))):
+        if 2 * len(competing) > len(chosen) and have_sizes_of_masks(found):
             rivals.append(found)
     return rivals
 
@@ -72,6 +72,11 @@ def other_channels(folder: Folder) -> list[OfferedDescription]:
         OfferedDescription(meaning, {"channel_names": list(channels)}, len(drawn), unlabelled, sample)
         for meaning, channels in meanings.items()
     ]
+
+
+def have_sizes_of_masks(links: Sequence[Link]) -> bool:
+    """Return whether, in a small sample of scan-mask pairs, any scan has the size of its mask."""
+    return any(map(_has_size_of_mask, evenly(links, _SAMPLE)))
 
 
 def are_named_scans(root: Path, links: Sequence[Link]) -> bool:

@@ -17,7 +17,7 @@ from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_nam
 from fedward_imaging.datasets.discovery.described import described_cases, without_unlabelled_splits
 from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
 from fedward_imaging.datasets.discovery.masks import is_modality
-from fedward_imaging.datasets.discovery.pairing import find_partners, without_other_masks
+from fedward_imaging.datasets.discovery.pairing import find_partners, loose_readings, without_other_masks
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns, rough_pattern
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.refusals import OfferedDescription
@@ -86,9 +86,12 @@ class Suggestions:
             yield from self._choice([f'only the masks "{name}"'], {"": own})
         yield from (each for each in self._choice([_LABEL_EACH], kinds) if "missingMasks" in each.fields)
         links = list(chain.from_iterable(kinds.values()))
-        yield from list(self._choice(["all masks, if they show the same and are equally reliable"], {"": links})) or [
-            WRITE_TABLE
-        ]
+        meaning = ["all masks, if they show the same and are equally reliable"]
+        choices = list(self._choice(meaning, {"": links}))
+        # Where no single pattern fits all masks, each kind gets its own.
+        for groups in (kinds, self._kinds(links, [(mask, scan.files[0]) for scan, mask in links])):
+            choices = choices or list(self._choice(meaning, groups, joins_labels=True))
+        yield from choices or [WRITE_TABLE]
 
     def for_unpaired(self) -> Iterator[OfferedDescription]:
         """Yield the dataset.json fields to offer for a folder in which no mask is named after a scan."""
@@ -96,7 +99,11 @@ class Suggestions:
         images = image_files(self.files)
         masks = likely_masks(base, images)
         scans = sorted(set(images).difference(masks))
-        if links := max(self._by_folder(scans, masks), self._by_words(scans, masks), key=len):
+        readings = (
+            [(_scan(scans[index]), mask) for mask, found in partners.items() for index in found]
+            for partners in loose_readings(base, scans, masks)
+        )
+        if links := max(readings, key=len):
             yield from self.for_links(links)
             return
         kinds = sorted(kinds_of(base, images), key=len, reverse=True)[: _MOST_KINDS - 1]
@@ -124,7 +131,9 @@ class Suggestions:
             yield from self._choice([about_scans, _LABEL_EACH], kinds)
         yield from self._choice([about_scans, "all masks of a scan joined into one"], {"": links})
 
-    def _choice(self, meaning: Sequence[str], by_label: Mapping[str, Sequence[Link]]) -> Iterator[OfferedDescription]:
+    def _choice(
+        self, meaning: Sequence[str], by_label: Mapping[str, Sequence[Link]], *, joins_labels: bool = False
+    ) -> Iterator[OfferedDescription]:
         scans = {}
         masks = defaultdict(list)
         for label, links in by_label.items():
@@ -134,21 +143,24 @@ class Suggestions:
         cases = [with_mask_files(scan, masks[key]) for key, scan in scans.items()]
         incomplete = sum(0 < len(case.masks) < len(by_label) for case in cases)
         for about_patients, grouped in self._with_patients(cases):
-            for choice in self.for_cases(", ".join(filter(None, [*meaning, about_patients])), grouped):
-                if not incomplete:
+            text = ", ".join(filter(None, [*meaning, about_patients]))
+            for choice in self.for_cases(text, grouped, joins_labels=joins_labels):
+                if joins_labels or not incomplete:
                     yield choice
                 else:
                     yield replace(choice, meaning=f"{choice.meaning}, with {incomplete} cases unusable that lack one")
                     as_empty = f"{choice.meaning}, if a scan without one of these masks does not show that label"
                     yield replace(choice, meaning=as_empty, fields={**choice.fields, "missingMasks": "empty"})
 
-    def for_cases(self, meaning: str, cases: Sequence[Case]) -> Iterator[OfferedDescription]:
+    def for_cases(
+        self, meaning: str, cases: Sequence[Case], *, joins_labels: bool = False
+    ) -> Iterator[OfferedDescription]:
         """Yield a suggestion of path patterns for dataset.json that would find these cases, if such patterns exist.
 
-        `meaning` explains the suggestion to the user.
+        `meaning` explains the suggestion to the user. `joins_labels` is that of `checked_patterns`.
         """
         base = self.description.folder
-        if fields := checked_patterns(base, cases, self.files):
+        if fields := checked_patterns(base, cases, self.files, joins_labels=joins_labels):
             found = described_cases(parse_description(base, fields), self.files)
             unlabelled = len(without_unlabelled_splits(without_other_masks(base, found)).cases) - len(cases)
             most = max(len(case.images) + len(case.masks) for case in cases)
@@ -218,28 +230,6 @@ class Suggestions:
     def _partners(self, scans: Sequence[Path], others: Sequence[Path]) -> list[Link]:
         partners = find_partners(self.description.folder, scans, others)
         return [(_scan(scans[found[0]]), other) for other, found in partners.items() if len(found) == 1]
-
-    def _by_words(self, scans: Sequence[Path], masks: Sequence[Path]) -> list[Link]:
-        """Pair each mask with the scans whose paths have the same words, in any order.
-
-        Only words that occur both in some scan's path and in some mask's path are compared.
-        """
-        words = {path: frozenset(_words(self.description.folder, path)) for path in (*scans, *masks)}
-        common = {word for path in scans for word in words[path]} & {word for path in masks for word in words[path]}
-        by_words = defaultdict(list)
-        for scan in scans:
-            by_words[words[scan] & common].append(scan)
-        fitting = {mask: by_words[words[mask] & common] for mask in masks if words[mask] & common}
-        return [(_scan(scan), mask) for mask, found in fitting.items() if len(found) <= _MOST_KINDS for scan in found]
-
-    def _by_folder(self, scans: Sequence[Path], masks: Sequence[Path]) -> list[Link]:
-        """Link each mask to the only scan in the nearest folder around it that has any."""
-        below = defaultdict(list)
-        for scan in scans:
-            for parent in scan.parents:
-                below[parent].append(scan)
-        nearest = {mask: next((below[each] for each in mask.parents if each in below), []) for mask in masks}
-        return [(_scan(found[0]), mask) for mask, found in nearest.items() if len(found) == 1]
 
 
 def for_tables(tables: Iterable[Mapping[str, Any]]) -> list[OfferedDescription]:

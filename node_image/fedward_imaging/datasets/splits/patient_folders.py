@@ -22,6 +22,9 @@ _MOST_SCANS = 1000
 """The highest mean number of scans in a patient's folder. With few folders, `_FEW_SCANS` applies."""
 _PART = re.compile("part|batch|chunk")
 _PATIENT = re.compile(r"(p|pt|pat|patient|sub|subj|subject|participant|case)[\W_]*\d.*", re.IGNORECASE)
+_SUBJECT = re.compile(r"sub-[a-z\d]+|(patient|subject|participant)[\W_]*\d+", re.IGNORECASE)
+"""Matches a folder that can only be one person's, unlike case_1, which may be a visit."""
+_BIDS_FILE = re.compile(r"sub-[^_]+(?=_)")
 _PERIOD = re.compile(r"([^\W\d_]+[\W_]*)?(19[89]|20[0-3])\d([\W_]?(0[1-9]|1[0-2]|q[1-4])|[\W_]\D+)?", re.IGNORECASE)
 _PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)(?=[\W_\d])\D*\d*\D*", re.IGNORECASE)
 """Matches the folder of a centre, such as site1. A name with a second number, such as site1_007, is a patient."""
@@ -60,6 +63,26 @@ def are_surely_patients(members: Sequence[tuple[Case, str]]) -> bool:
     names = {name for _, name in members}
     are_repeated = all(name in case.files[0].name for case, name in members)
     return len(names) >= min(MANY_PATIENTS, len(members)) or are_named_patients(names) or are_repeated
+
+
+def hold_several_subjects(root: Path, cases: Sequence[Case], names: Sequence[str | None]) -> bool:
+    """Return whether folders are centres, because they hold several people such as sub-01 and sub-02.
+
+    `names` has the name of each case's folder. The result is False unless the people's own names tell them apart.
+    """
+    members = set()
+    are_in_file_names = True
+    for case, name in zip(cases, names, strict=False):
+        if not name or not case.files:
+            continue
+        in_file = _BIDS_FILE.match(case.files[0].name)
+        subject = in_file or next(filter(None, map(_SUBJECT.fullmatch, folders_of(root, case.files[0]))), None)
+        if subject is None or _SUBJECT.fullmatch(name):
+            return False
+        members.add((name, subject[0]))
+        are_in_file_names = are_in_file_names and in_file is not None
+    are_distinct = are_in_file_names or len({subject for _, subject in members}) == len(members)
+    return are_distinct and len({name for name, _ in members}) < len(members)
 
 
 def grouping_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
@@ -103,7 +126,11 @@ def _patient_counts(root: Path, cases: Sequence[Case], *, may_be_named: bool) ->
         ]
         if 2 * len(places) > len(paths) and (count := _count_patients(places, may_be_named=may_be_named)):
             counts[level] = count
-    return counts
+    return {
+        level: count
+        for level, count in counts.items()
+        if not hold_several_subjects(root, cases, folders_at(root, cases, level))
+    }
 
 
 def folders_at(root: Path, cases: Sequence[Case], level: int) -> list[str | None]:

@@ -15,7 +15,7 @@ from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.patient_folders import is_class_of, joining_level
-from fedward_imaging.datasets.splits.visits import suspected_visits
+from fedward_imaging.datasets.splits.visits import pattern_of_visits, suspected_visits
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
@@ -25,8 +25,8 @@ _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
 _ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
 """Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
 _REMEDY = (
-    'Scores would then be too high. Declare the patients in dataset.json: {"patientPattern": "^(P[0-9]+)"} '
-    "groups cases by a leading P and number. See docs/how-to/data.md#patients."
+    'Scores would then be too high. Declare the patients in dataset.json, with "patientPattern" or "patients". '
+    "See docs/how-to/data.md#patients."
 )
 _SHARED_FOLDER = "cases that share a folder may belong to the same patient and end up in different splits"
 
@@ -44,7 +44,7 @@ def patients_of(names: Sequence[str], pattern: str | None) -> list[str]:
     """
     cases = [Case(name, {}, None) for name in names]
     for notice in patient_notices(cases, pattern):
-        _log.warning("%s (%d). %s", notice.message, notice.count, notice.remedy)
+        _log.warning("%s (%d). %s", notice.message, notice.count, notice.remedy_without_setting)
     return group_cases(cases, pattern)
 
 
@@ -133,6 +133,11 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
     originals = {name: _match(_ROBOFLOW, name) or name for name in names}
     suspects = set(suspected_visits(sorted(set(originals.values()))))
     names = [name for name in names if originals[name] in suspects]
+    if fitting := pattern_of_visits([case.name for case in cases], names):
+        expression, meaning = fitting
+        remedy = f"{_REMEDY} If the patient is {meaning}, add:"
+        line = setting("patientPattern", expression)
+        return notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy, line)
     return notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
 
 

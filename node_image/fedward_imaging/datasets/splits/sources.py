@@ -104,6 +104,9 @@ def _folder_patients(
     `is_given` says that another source, such as a table, already names patients. Folders are then used only if they
     surely are patients. They serve as further names of the patients, and cover the cases that the other source omits.
     """
+    assert folder.root is not None
+    if patient_folders.hold_several_subjects(folder.root, folder.cases, grouping):
+        grouping = patient_folders.grouping_folders(folder.root, folder.cases)
     names = grouping if any(grouping) else _named_patients(folder)
     members = [(case, name) for case, name in zip(folder.cases, names, strict=False) if name]
     if not members:

@@ -17,6 +17,11 @@ _TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")
 """A barcode of The Cancer Genome Atlas begins with the centre and the patient."""
 _MOST_VISITS = 20
 """The most visits of one patient. A larger group of similar names is more likely a centre or a diagnosis."""
+_PATTERNS = {
+    "^([^0-9]*[0-9]+)": "a case's name up to the end of its first number",
+    "^([^0-9]*[0-9]+[^0-9]+[0-9]+)": "a case's name up to the end of its second number",
+    "^(.+)[-_. ]": "a case's name without its last part",
+}
 
 
 def suspected_visits(names: Sequence[str]) -> list[str]:
@@ -31,6 +36,19 @@ def suspected_visits(names: Sequence[str]) -> list[str]:
     if not _are_first_visits(names):
         suspects.update(_share_first_number(numbered))
     return sorted([*repeated, *(originals[name] for name in suspects)])
+
+
+def pattern_of_visits(names: Sequence[str], suspects: Sequence[str]) -> tuple[str, str] | None:
+    """Return a "patientPattern" that fits all `names` and groups exactly the `suspects`, and its meaning in words."""
+    if not suspects:
+        return None
+    for pattern, meaning in _PATTERNS.items():
+        patients = {name: match[1] for name in names if (match := re.search(pattern, name))}
+        sizes = Counter(patients.values())
+        grouped = {name for name, patient in patients.items() if sizes[patient] > 1}
+        if patients.keys() == set(names) and len(sizes) > 1 and grouped == set(suspects):
+            return pattern, meaning
+    return None
 
 
 def _are_first_visits(names: Sequence[str]) -> bool:
