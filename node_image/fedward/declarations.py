@@ -14,6 +14,7 @@ from pathlib import Path
 
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.opt_out_matching import Matches
+from fedward_protocol.reasons import RefusedError
 
 _MOST_FILES = 32
 """The longest list in a program's case that is searched for paths. A longer list holds values, not files."""
@@ -27,6 +28,7 @@ class Declared:
         has_patient: The hospital has named the case's patient. Otherwise `patient` is just the case's name.
         part: The split, such as "training", to which the hospital has assigned the case; None if the job chooses.
         is_excluded: The case is set aside, or an opt-out excludes its patient.
+        refusal: The error for a program that lists the case, if a file that Fedward does not read holds it out.
     """
 
     name: str
@@ -35,6 +37,7 @@ class Declared:
     part: Part | None
     is_excluded: bool
     files: tuple[Path, ...] = ()
+    refusal: RefusedError | None = None
 
 
 class Declarations:
@@ -60,20 +63,23 @@ class Declarations:
         """Return the hospital's entry for a case that a program has listed; None if no entry matches.
 
         The case is matched by the paths of its files, then by their folder, and finally by its name.
+
+        Raises:
+            RefusedError: the entry's `refusal`.
         """
         paths = [path for path in paths_in(case) if path and "\0" not in path] if self.cases else []
         for index in (self._by_file, self._by_folder):
             if found := [each for path in paths if (each := self._look_up(index, path))]:
-                return _strictest(found)
-        return self._by_name.get(case) if isinstance(case, str) else None
+                return _unless_refused(_strictest(found))
+        return _unless_refused(self._by_name.get(case)) if isinstance(case, str) else None
 
     def find_patient(self, name: str) -> Declared | None:
         """Return the hospital's entry for the patient called `name`, or else for the case of that name; or None."""
-        return self._by_patient.get(name) or self._by_name.get(name)
+        return _unless_refused(self._by_patient.get(name) or self._by_name.get(name))
 
     def restricts_cases(self) -> bool:
         """Return whether the hospital has excluded any case, or assigned one to a split."""
-        return any(case.is_excluded or case.part for case in self.cases)
+        return any(case.is_excluded or case.part or case.refusal for case in self.cases)
 
     def _look_up(self, index: Mapping[str, Declared], path: str) -> Declared | None:
         return index.get(os.path.realpath(self.root / path)) or index.get(os.path.realpath(path)) or index.get(path)
@@ -88,6 +94,12 @@ def paths_in(case: object) -> Iterator[str]:
     elif isinstance(case, list | tuple) and len(case) <= _MOST_FILES:
         for each in case:
             yield from paths_in(each)
+
+
+def _unless_refused(case: Declared | None) -> Declared | None:
+    if case and case.refusal:
+        raise case.refusal
+    return case
 
 
 def _index(pairs: Iterable[tuple[str, Declared]]) -> dict[str, Declared]:
@@ -106,4 +118,5 @@ def _strictest(cases: Sequence[Declared]) -> Declared:
     first = min(cases, key=lambda case: case.name)
     has_one_part = all(case.part == first.part for case in cases)
     is_excluded = any(case.is_excluded for case in cases)
-    return replace(first, part=first.part if has_one_part else "unused", is_excluded=is_excluded)
+    refusal = next(filter(None, (case.refusal for case in cases)), None)
+    return replace(first, refusal=refusal, part=first.part if has_one_part else "unused", is_excluded=is_excluded)

@@ -263,6 +263,12 @@ class Folder:
         """Whether the labels are masks, and not the values of targets."""
         return not self.targets
 
+    def in_own_order(self, wanted: Sequence[str]) -> tuple[str, ...]:
+        """Return the `wanted` channels in the order in which the data set has them."""
+        # Colour pictures can also be read as grey.
+        offered = dict.fromkeys([*self.channels, *(channel for case in self.cases for channel in case.images), *wanted])
+        return tuple(channel for channel in offered if channel in wanted)
+
     def with_source(self, topic: str, source: str) -> Folder:
         """Return a copy that records where the "classes", "patients" or "split" come from."""
         return replace(self, sources={**self.sources, topic: source})

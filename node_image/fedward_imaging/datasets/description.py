@@ -235,6 +235,11 @@ def _checked_keys() -> frozenset[str]:
     return frozenset({*aliases, *_COLUMN_KEYS.values(), "validation"}).difference(_UNCHECKED_KEYS)
 
 
+def own_keys() -> frozenset[str]:
+    """Return the keys of dataset.json, such as "setAside", that the descriptions of other programs do not have."""
+    return frozenset(key for key in (*_checked_keys(), *_UNCHECKED_KEYS) if not key.islower())
+
+
 def _check_spelling(document: dict[str, Any]) -> None:
     spellings = {key.lower(): key for key in _checked_keys()}
     lists_cases = "scanPath" in document or "caseTable" in document

@@ -10,18 +10,19 @@ Checks, inspections, the built-in tasks and researchers' programs all come this 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import compress
 from pathlib import Path
-from typing import Generic, TypeAlias
+from typing import Any, Generic, TypeAlias
 
-from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, T
+from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, T, notice_about
 from fedward_imaging.datasets.common_grid import with_common_grid
 from fedward_imaging.datasets.description import check_file_names
 from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.excluded_copies import Originals
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
@@ -30,10 +31,12 @@ from fedward_imaging.datasets.splits.patients import case_patients, group_cases
 from fedward_imaging.datasets.splits.set_aside import set_aside
 from fedward_imaging.datasets.splits.split import declared_splits, split_cases
 from fedward_imaging.datasets.tasks import find_labelled
+from fedward_imaging.datasets.unread.search import Unread, find_unread, misnamed_description
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_matching import Matches, match_lines
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -44,7 +47,7 @@ _NOT_READ = RefusedError(Reason.CASE_UNREADABLE, "the case is not in the job's c
 
 
 class Exclusion(StrEnum):
-    """Why a case is never read, such as an opt-out. If several reasons hold, the one listed first here is given."""
+    """Why a case is never used, such as an opt-out. If several reasons hold, the one listed first here is given."""
 
     OPTED_OUT = "its patient has opted out, or may be meant by an unclear opt-out"
     SET_ASIDE = "it is set aside"
@@ -96,6 +99,8 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
     except RefusedError as refused:
         # The reason stays, so that a program can still use a folder that only it can read.
         check_file_names(root, refused.reason)
+        if refused.reason is Reason.DATASET_FORMAT_UNKNOWN and (misnamed := misnamed_description(root)):
+            raise misnamed.error(refused.reason) from refused
         raise
     check_file_names(root, Reason.MALFORMED)
     return Dataset(found, selection)
@@ -151,6 +156,10 @@ class Dataset:
         self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.folder.cases, self._patients)))
         self.opt_outs = self.enrolment.matches
         self.set_aside = set_aside(self.folder)
+        self._copies: dict[str, Exclusion] = {}
+        self._originals = self._excluded_originals()
+        others = (case for case, _ in self._without_opt_outs() if case.name not in self.set_aside)
+        self._exclude_copies(self._originals.with_similar_files(others))
 
     def declared(self) -> list[DeclaredCase]:
         """Return every case with its patient, its declared split and any reason to exclude it.
@@ -189,18 +198,39 @@ class Dataset:
         return Matches(tuple(verdicts))
 
     def opt_out_notices(self) -> list[Notice]:
-        """Warn about the lines of the opt-out list that name no patient, or several."""
-        return opt_out_notices(self.folder, self.selection.data, self.opt_outs)
+        """Warn about the lines of the opt-out list that name no patient, or several, and about unlisted copies."""
+        copies = notice_about(
+            self.copies(Exclusion.OPTED_OUT),
+            NoticeCode.OPT_OUT_UNCLEAR,
+            "a scan of a patient who has opted out also exists under another name, whose cases are left out too",
+            "Add these cases to the opt-outs. Otherwise they are used again once the first scan is deleted.",
+        )
+        return [*opt_out_notices(self.folder, self.selection.data, self.opt_outs), *copies]
+
+    def copies(self, exclusion: Exclusion) -> list[str]:
+        """Return the names of the cases that an exclusion reaches only because they repeat an excluded case.
+
+        Copied files are known from the start. `check` adds those with the same voxels in other bytes.
+        """
+        return sorted(name for name, each in self._copies.items() if each is exclusion)
+
+    def unread_declarations(self) -> Iterator[Unread]:
+        """Yield the files that look like a split, exclusions or a description, and that are not followed."""
+        declared = self.declared()[: len(self.folder.cases)]
+        cases = [replace(each.case, patient=each.patient, side=each.split) for each in declared]
+        return find_unread(self._root, self.folder, cases, {each.case.name for each in declared if each.exclusion})
 
     def check(self, read: Reader[T]) -> CheckedDataset[T]:
         """Read the cases that may be used, and split their patients.
 
         Raises:
-            RefusedError: before any case is read, if the data set lacks a channel, its split cannot be followed, or
-                every case is excluded.
+            RefusedError: before any case is read, if the data set lacks a channel, its split cannot be followed, a
+                file with a declaration is not read, or every case is excluded.
         """
         data = self.selection.data
         check_offered(self.folder, self.channels)
+        if unread := next(self.unread_declarations(), None):
+            raise unread.error()
         wanted = self._wanted()
         results = iter(read(replace(self.folder, cases=tuple(compress(self.folder.cases, wanted)))))
         # The others count as unusable, so that they keep their rank in the split and no other patient moves.
@@ -208,6 +238,10 @@ class Dataset:
             next(results) if is_wanted else Checked(case, problem=_NOT_READ)
             for case, is_wanted in zip(self.folder.cases, wanted, strict=True)
         ]
+        self._exclude_copies(checked)
+        if self._copies:
+            pairs = zip(checked, self._wanted(), strict=True)
+            checked = [each if is_wanted else Checked(each.case, problem=_NOT_READ) for each, is_wanted in pairs]
         if self.selection.is_external:
             splits = [TEST if each.is_usable else "" for each in checked]
         else:
@@ -221,7 +255,30 @@ class Dataset:
         scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
         return list(zip(scans, group_cases(scans, self.selection.data.patient_pattern), strict=True))
 
+    def _without_opt_outs(self) -> list[tuple[Case, str]]:
+        """Return the cases whose patients have not opted out, each with its patient."""
+        opted_out = self.opt_outs.excluded
+        pairs = zip(self.folder.cases, self._patients, strict=True)
+        return [(case, patient) for case, patient in pairs if patient not in opted_out]
+
+    def _excluded_originals(self) -> Originals:
+        patients = self.opt_outs_with_test_scans().excluded
+        pairs = [*zip(self.folder.cases, self._patients, strict=True), *self._test_scans()]
+        opted_out = [case for case, patient in pairs if patient in patients and case.images]
+        aside = [case for case in self.folder.cases if case.name in self.set_aside]
+        return Originals(self.folder, self.channels, opted_out, aside)
+
+    def _exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
+        of_opted_out, of_set_aside = self._originals.copies_among(checked)
+        self._copies |= dict.fromkeys(of_set_aside, Exclusion.SET_ASIDE)
+        # Cases with equal images are one patient's, so the other visits of the copy leave too.
+        others = self._without_opt_outs()
+        patients = {patient for case, patient in others if case.name in of_opted_out}
+        self._copies |= {case.name: Exclusion.OPTED_OUT for case, patient in others if patient in patients}
+
     def _exclusion(self, case: Case) -> Exclusion | None:
+        if case.name in self._copies:
+            return self._copies[case.name]
         if case.name in self.set_aside:
             return Exclusion.SET_ASIDE
         is_counted_for_class = self.selection.counts_other_classes and case.has_other_class
@@ -281,7 +338,14 @@ class CheckedDataset(Generic[T]):
 
     def notices(self) -> list[Notice]:
         """Return the warnings about the files, the patients and the split."""
-        return notices_of(self.dataset.folder, [each.checked for each in self.cases], self.dataset.selection.data)
+        dataset = self.dataset
+        copies = notice_about(
+            dataset.copies(Exclusion.SET_ASIDE),
+            NoticeCode.CASES_REPEATED,
+            "cases are copies of cases that are set aside, and are left out too",
+            'Remove the copies. To use such a case once, take it out of "setAside".',
+        )
+        return [*notices_of(dataset.folder, [each.checked for each in self.cases], dataset.selection.data), *copies]
 
     def counts(self) -> Inspection:
         """Return how many cases were read, are labelled and are usable, and how often each problem occurs.

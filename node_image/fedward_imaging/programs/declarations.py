@@ -10,6 +10,7 @@ import logging
 import re
 from contextlib import suppress
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 from typing import cast
 
@@ -49,7 +50,13 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     if _is_foreign_split(root / SPLIT):
         _log.warning('%s does not list the names of cases under "training", so it is left to the program', SPLIT)
         dataset.folder = replace(dataset.folder, root=None)  # the file is looked for there
-    return Declarations(root, list(map(_declared, dataset.declared())), dataset.opt_outs_with_test_scans())
+    # The program may follow such a file by itself, so it is stopped only if it lists a case that the file reserves.
+    refusals: dict[str, RefusedError] = {}
+    for unread in dataset.unread_declarations():
+        _log.warning("a file that looks like %s is left to the program; `fedward data check` names it", unread.kind)
+        refusals |= dict.fromkeys(unread.cases, unread.error())
+    cases = [replace(_declared(each), refusal=refusals.get(each.case.name)) for each in dataset.declared()]
+    return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
 
 def _open(root: Path, data: Data) -> Dataset | None:
@@ -73,14 +80,19 @@ def _file_that_holds_out(root: Path) -> str:
 
     The result is also "" if the folder has no image in a format that Fedward reads.
     """
-    for wanted, pattern in _HELD_OUT.items():
-        for name in misnamed_files(root, wanted) or [wanted]:
-            if wanted == SPLIT and _is_foreign_split(root / name):
+    files: list[Path] = []
+    with suppress(RefusedError):
+        files, _ = walk(root)
+    if not any(ending_of(path.name) for path in files):
+        return ""
+    folders = dict.fromkeys(path.parent for path in files if path.name.lower().startswith(tuple(_HELD_OUT)))
+    for folder, (wanted, pattern) in product(folders, _HELD_OUT.items()):
+        for name in misnamed_files(folder, wanted) or [wanted]:
+            if wanted == SPLIT and _is_foreign_split(folder / name):
                 continue
             with suppress(RefusedError):
-                if pattern.search(read_text(root / name, Reason.MALFORMED)):
-                    files, _ = walk(root)
-                    return name if any(ending_of(path.name) for path in files) else ""
+                if pattern.search(read_text(folder / name, Reason.MALFORMED)):
+                    return name
     return ""
 
 

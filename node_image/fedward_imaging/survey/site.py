@@ -152,7 +152,7 @@ def survey(
     )
     dataset = open_dataset(root, selection)
     folder = dataset.folder
-    channels = _in_order_of(folder, dataset.channels)
+    channels = folder.in_own_order(dataset.channels)
     labels = _labels_to_learn(folder, data)
     quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
 
@@ -257,12 +257,6 @@ def _small_groups(
         return is_small_group(len({patient_of[name] for name in names}), min_cases, others=len(others))
 
     return tuple(sorted(str(code) for code, names in affected.items() if names and is_small(names)))
-
-
-def _in_order_of(folder: Folder, wanted: Sequence[str]) -> tuple[str, ...]:
-    # Colour pictures can also be read as grey.
-    offered = dict.fromkeys([*folder.channels, *(channel for case in folder.cases for channel in case.images), *wanted])
-    return tuple(channel for channel in offered if channel in wanted)
 
 
 def _labels_to_learn(folder: Folder, data: Data) -> list[str]:

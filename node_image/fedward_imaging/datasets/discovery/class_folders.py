@@ -22,6 +22,7 @@ from fedward_protocol.datasets.classes import class_name
 _UNLABELLED = re.compile(r"unlabell?ed", re.IGNORECASE)
 _FEW_CLASSES = 5
 _MOST_DEEP_CLASSES = 20
+_NEARLY_ALL = 0.9
 _ACQUISITION = re.compile(
     r"left|right|[lr]|o[ds]|[lr]?(cc|mlo)|ap|pa|frontal|lat(eral)?|ax(ial)?|cor(onal)?|sag(ittal)?|\d+x|\d{4,}"
     r"|pre|post|baseline|follow|up|followup|arterial|venous|native|anat|func|(study|visit|series|session|ses)\d*"
@@ -90,11 +91,22 @@ def _class_level(paths: Sequence[_Folders], classes: Sequence[str]) -> int:
         return 1
     # Folders of patients may lie between the two levels, as in wrist/patient7/fractured.
     for level in range(2, max(map(len, paths), default=0)):
-        names = [path[level] for path in paths if len(path) > level]
-        are_few = len(set(names)) <= _MOST_DEEP_CLASSES and 2 * len(names) > len(paths)
-        if are_few and not all(map(_is_acquisition, set(names))) and _has_inner_classes(paths, level, classes):
+        if _may_be_findings(paths, level) and _has_inner_classes(paths, level, classes):
             return level
     return 0
+
+
+def _may_be_findings(paths: Sequence[_Folders], level: int) -> bool:
+    """Return whether the folders at `level` have a few names, which differ from one patient to another.
+
+    Folders that nearly every patient has all of are views or sequences, whatever their names.
+    """
+    deep = [tuple(path[: level + 1]) for path in paths if len(path) > level]
+    names = {path[-1] for path in deep}
+    if 2 * len(deep) <= len(paths) or len(names) > _MOST_DEEP_CLASSES or all(map(_is_acquisition, names)):
+        return False
+    parents = {path[:-1] for path in deep}
+    return len(set(deep)) < _NEARLY_ALL * len(parents) * len(names)
 
 
 def _is_acquisition(name: str) -> bool:

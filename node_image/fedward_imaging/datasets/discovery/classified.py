@@ -284,7 +284,9 @@ def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
     if not is_evident and not folder.declared_targets:
         return None
     masks = {case.label.path for case in pairs.cases if case.label}
-    if not (folder.table or folder.declared_targets) and masks <= {path for case in folder.cases for path in case.files}:
+    if not (folder.table or folder.declared_targets) and masks <= {
+        path for case in folder.cases for path in case.files
+    }:
         return None  # the masks would be classified as scans
     classified = {(case.image_files, case.patient, case.side) for case in folder.cases if case.classes}
     drawn = {(case.image_files, case.patient, case.side) for case in pairs.cases if case.label}

@@ -29,6 +29,11 @@ _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.
 _ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
 
 
+def split_file_paths(root: Path, described: Path) -> set[Path]:
+    """Return the paths at which split files are looked for, if dataset.json lies in the folder `described`."""
+    return {root / SPLIT, root / _TABLE, *(described / name for name in SPLIT_FILES)}
+
+
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
     """Set the splits that a folder's split.json gives, if it has one."""
     if not os.path.lexists(folder / SPLIT):

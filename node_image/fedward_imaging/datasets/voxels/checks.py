@@ -16,7 +16,7 @@ from fedward_autoconfig.footprint import checking_bytes
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Strays, T
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.voxels.label_maps import read_label_map
-from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of, with_images
+from fedward_imaging.datasets.voxels.scans import Scan, read_case, read_images, size_of, with_images
 from fedward_imaging.memory import Budget, memory_budget
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason, RefusedError
@@ -123,6 +123,14 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
     except RefusedError as problem:
         # A new error, because the traceback of this one holds the case's voxels.
         return Checked(case, values, RefusedError(problem.reason, problem.cause, problem.remedy))
+
+
+def image_digest_of(case: Case, channels: Sequence[str]) -> str | None:
+    """Return the `image_digest` that checking a case gives, without reading its labels; None if it is unreadable."""
+    try:
+        return _digest(read_images(case, channels).image)
+    except RefusedError:
+        return None
 
 
 def _digest(arrays: Iterable[NDArray[Any]]) -> str:

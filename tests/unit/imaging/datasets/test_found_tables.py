@@ -314,9 +314,14 @@ def test_numbered_classes_may_hold_the_same_numbered_patients(tmp_path):
     [
         ("people.csv", "image,patient\ne00,A\ne01,A\ne00,B\n", "SamePatientSuspected"),
         ("people.csv", "image,patient,note\ne00,A,small, round\ne01,A,\n", "SamePatientSuspected"),
-        ("test_list.txt", "e00.png\ne01.png\n", "SplitNotApplied"),
     ],
 )
 def test_patients_or_a_split_that_are_not_followed_get_a_warning(wards, name, text, code):
     (wards / name).write_text(text)
     assert list(settings(wards)) == [code]
+
+
+def test_a_list_of_test_cases_that_is_not_followed_stops_the_site(wards):
+    (wards / "test_list.txt").write_text("e00.png\ne01.png\n")
+    with pytest.raises(RefusedError, match=r"split\.json"):
+        settings(wards)

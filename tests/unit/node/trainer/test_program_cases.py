@@ -278,3 +278,17 @@ def test_a_withdrawn_patient_who_has_only_a_test_scan_is_left_out(data):
 def test_a_folder_that_only_the_program_can_read_keeps_its_own_lists(tmp_path):
     (tmp_path / "split.json").write_text(json.dumps(LISTED))
     assert federation_at(tmp_path).split([tmp_path / f"{name}.h5" for name in NAMES], NAMES).training
+
+
+@pytest.mark.parametrize("name", ["test.txt", "exclude.txt"])
+def test_a_program_that_does_not_follow_an_unread_list_by_itself_is_stopped(data, name):
+    (data / name).write_text("scan105")
+    with pytest.raises(RefusedError, match="is not read"):
+        WAYS["paths"](data)
+    others = [path for path in files(data) if path.stem != "scan105"]
+    assert federation_at(data).split(others, range(15)).training
+
+
+def test_a_program_does_not_get_the_copy_of_a_case_that_is_set_aside(data):
+    shutil.copy(data / "images/scan102.png", data / "images/scan105.png")
+    assert set(EXPECTED["training"]) - set(names_in(WAYS["paths"](data))["training"]) == {"scan105"}

@@ -1,0 +1,167 @@
+"""A case that the hospital holds out is not used because of a file's name or place, or because it has a copy."""
+
+import json
+import shutil
+
+import pytest
+from PIL import Image
+from tests.unit.imaging.datasets.sites import declare, nnunet, write
+from tests.unit.imaging.datasets.test_pairs import NUMBERS, drawing, lay_out, warnings_of
+
+from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.survey import survey
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
+
+NAMES = [f"c{number}" for number in NUMBERS]
+SPLIT = {"training": NAMES[:8], "validation": NAMES[8:10], "test": NAMES[10:]}
+ROWS = "".join(f"{name};{split}\n" for split, names in SPLIT.items() for name in names)
+SPLITS = {
+    "Meier/split.json": json.dumps(SPLIT),
+    "splits.json": json.dumps(SPLIT),
+    "Meier/Split (1).JSON": json.dumps({name: split for split, names in SPLIT.items() for name in names}),
+    "Meier/splits_final.json": json.dumps([{"train": NAMES[:8], "val": NAMES[8:10]}]),
+    "dataset_0.json": json.dumps({"validation": [{"image": "images/c18.png"}]}),
+    "train_test_split.yaml": "val: [c18, c19]\ntest:\n  - c20\n",
+    "split.csv": ROWS,
+    "partition.tsv": "val\ttest\nc18\tc20\n",
+    "test.txt": "c20\nc21\n",
+    "Meier_test_list.txt": "D:\\old\\c20.npy.h5 1\r\n",
+    "lists/val.lst": "c18.png",
+    "Hold-Out.txt": "c21, second opinion",
+    "train.txt": "\n".join(NAMES[:8]),
+}
+EXCLUSIONS = {
+    "exclude.txt": "c20",
+    "Meier/excluded_cases.csv": "case,reason\nc20,moved",
+    "blacklist": "c20",
+    "do_not_use.json": '["c20"]',
+    "Meier/dataset.json.txt": '{"setAside": ["c20"]}',
+    "datset.json": '{"setAside": ["c20"]}',
+    "dataset_description.json": '{"setAside": ["c20"]}',
+}
+
+
+@pytest.fixture
+def root(tmp_path):
+    return lay_out(tmp_path, "Meier/images/c{n}.png", "Meier/masks/c{n}.png")
+
+
+def put(root, name, text):
+    (root / name).parent.mkdir(parents=True, exist_ok=True)
+    (root / name).write_text(text)
+
+
+def used(root, **options):
+    return {case.name for case, _ in survey(root, **options).sides}
+
+
+def assert_stops(root, name):
+    with pytest.raises(RefusedError) as refused:
+        survey(root)
+    assert name in explain(refused.value)
+    assert "Meier" not in str(refused.value)
+
+
+@pytest.mark.parametrize("name", SPLITS)
+def test_an_unread_split_stops_the_site_until_split_json_agrees(root, name):
+    put(root, name, SPLITS[name])
+    assert_stops(root, name)
+    put(root, "split.json", json.dumps({"training": NAMES[2:], "validation": NAMES[:2]}))
+    assert_stops(root, name)
+    put(root, "split.json", json.dumps(SPLIT))
+    assert used(root) == set(NAMES[:10])
+
+
+@pytest.mark.parametrize("name", EXCLUSIONS)
+def test_unread_exclusions_stop_the_site_until_the_cases_are_set_aside(root, name):
+    put(root, name, EXCLUSIONS[name])
+    assert_stops(root, name)
+    declare(root, setAside=["c20"])
+    assert used(root) == set(NAMES) - {"c20"}
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("splits.pkl", "?"),
+        ("exclude.xlsx", "damaged"),
+        ("holdout.txt", "4711"),
+        ("test.txt", "4711"),
+        ("split.csv", "case,group\n" + ROWS.replace("training", "A").replace(";", ",")),
+        ("Meier/dataset.json", '{"patients": {"c10": "A", "c11": "A"}}'),
+        ("dataset.yaml", "setAside: [c20]"),
+    ],
+)
+def test_a_declaration_that_cannot_be_compared_with_the_cases_stops_the_site(root, name, text):
+    declare(root, labels={"spot": 255})
+    put(root, name, text)
+    assert_stops(root, name)
+
+
+@pytest.mark.parametrize("name", ["split.csv", "tables/meta.csv"])
+def test_a_table_beside_another_split_stops_a_standard_layout(tmp_path, name):
+    nnunet(tmp_path, NAMES[:3])
+    put(tmp_path, "split.json", json.dumps({"training": NAMES[:2], "validation": NAMES[2:3]}))
+    put(tmp_path, name, "image_id,split\nc10,test\nc11,train\nc12,val\n")
+    assert_stops(tmp_path, name)
+
+
+def test_files_that_hold_no_case_out_do_not_stop_the_site(tmp_path):
+    lay_out(tmp_path, "train/images/{n}.png|test/images/{n}.png", "train/masks/{n}.png")
+    harmless = {
+        "dataset_description.json": '{"Name": "Test", "BIDSVersion": "1.8.0"}',
+        "dataset_fingerprint.json": '{"shapes_after_crop": [[10, 12]]}',
+        "exclusion_criteria.txt": "Images of children under 18 were not exported.",
+        "exclude.txt": "# nobody yet\n",
+        "test.txt": "10.png\n11.png\n",
+        "val.csv": ",image,age\n10,900.png,18\n",
+        "val_scores.csv": "case,dice\n10,0.9\n",
+        "5-fold-cv.csv": "ID,valid_1\n10,1\n",
+        "train.txt": "\n".join(map(str, NUMBERS)),
+        "split.py": "print(10)",
+    }
+    before = survey(tmp_path).sides
+    for name, text in harmless.items():
+        put(tmp_path, name, text)
+    assert survey(tmp_path).sides == before
+
+
+def copy_case(root, name, how):
+    for kind in ("images", "masks"):
+        source, target = (root / f"Meier/{kind}/{each}.png" for each in ("c20", name))
+        if how == "copied":
+            shutil.copy(source, target)
+        else:
+            with Image.open(source) as picture:
+                picture.save(target, compress_level=0)
+
+
+@pytest.mark.parametrize("how", ["copied", "saved again"])
+def test_setting_a_case_aside_reaches_its_copy_but_not_its_correction(root, how):
+    copy_case(root, "c98", how)
+    copy_case(root, "c99", how)
+    write(root / "Meier/masks/c99.png", drawing(9))
+    declare(root, setAside=["c20"])
+    assert used(root) == {*NAMES, "c99"} - {"c20"}
+    assert warnings_of(root)["CasesRepeated"].cases == ("c98",)
+
+
+@pytest.mark.parametrize("how", ["copied", "saved again"])
+def test_an_opt_out_reaches_the_patient_of_a_copied_scan_whatever_its_mask(root, how):
+    copy_case(root, "c21_b", how)
+    write(root / "Meier/masks/c21_b.png", drawing(9))
+    declare(root, patientPattern="c[0-9]+")
+    put(root, "opt-out.txt", "c20")
+    assert used(root) == set(NAMES[:10])
+    # Unlike CasesRepeated, this code is never shared with the hub.
+    assert {code: each.cases for code, each in warnings_of(root).items()} == {"OptOutUnclear": ("c21", "c21_b")}
+
+
+def test_a_copy_is_found_in_any_order_of_the_channels(tmp_path):
+    lay_out(tmp_path, "s{n}/ct.png|s{n}/pet.png", "s{n}/masks/liver.png", range(10, 14))
+    for name in ("ct", "pet"):
+        with Image.open(tmp_path / f"s10/{name}.png") as picture:
+            picture.save(tmp_path / f"s11/{name}.png", compress_level=0)
+    put(tmp_path, "opt-out.txt", "s10")
+    assert used(tmp_path, data=Data(dataset="site", modalities=["pet", "ct"])) == {"s12", "s13"}
