@@ -88,6 +88,7 @@ def _in_rows(rows: Iterable[Sequence[str]]) -> Iterator[Mention]:
             continue
         of_row = next(filter(None, map(split_of_word, (word for cell in filled for word in cell.split()))), None)
         for column, cell in enumerate(cells):
+            of_row = splits.get(column, of_row)  # one line may hold several lists
             takes_numbers = column in name_columns or column in by_column or 0 in splits
             for position, text in enumerate([cell, *cell.split()]):
                 if text and ((takes_numbers and position < 2) or not SHORT_NUMBER.fullmatch(text)):

@@ -21,7 +21,7 @@ from fedward_imaging.datasets.splits.split_files import SPLIT_FILES, split_file_
 from fedward_imaging.datasets.splits.split_names import folder_split
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import is_table
-from fedward_imaging.datasets.unread.file_names import Kind, Suspect, split_of_word, suspect_of
+from fedward_imaging.datasets.unread.file_names import Kind, Suspect, split_in_name, split_of_word, suspect_of
 from fedward_imaging.datasets.unread.mentions import Mention, mentions_in, text_of
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_imaging.io.formats import ending_of
@@ -182,6 +182,8 @@ class _Search:
                 is_unlabelled = (split, stem_of(Path(text).name)) in self._unlabelled_scans
                 found = in_split if in_split or is_unlabelled else found
             listed[split] |= found
+        if suspect.split == TEST and is_table(suspect.path) and not suspect.is_certain:
+            listed[TEST] -= self._in_training_folder_and_table
         is_about_all = suspect.split in (VALIDATION, TEST) and len(listed[suspect.split]) == len(self._cases)
         if is_about_all and suspect.kind is not Kind.EXCLUSIONS and not suspect.is_certain:
             listed.clear()  # like a single folder test/, it divides nothing
@@ -212,6 +214,14 @@ class _Search:
     def _in_training_lists(self) -> set[int]:
         lists = filter(_is_training_list, self.suspects)
         return {at for each in lists for at in self._listed(mentions_in(text_of(each.path) or ""), each)[TRAINING]}
+
+    @cached_property
+    def _in_training_folder_and_table(self) -> set[int]:
+        """The cases that a test table cannot mean, even if the test scans with the same numbers are absent."""
+        tables = (path for path in self._files if is_table(path) and split_in_name(path.stem) == TRAINING)
+        named = {at for path in tables for text, _ in mentions_in(text_of(path) or "") for at in self._find(text)}
+        files = ((at, path) for at in named for path in self._cases[at].image_files)
+        return {at for at, path in files if folder_split(folders_of(self._root, path)) == TRAINING}
 
     @cached_property
     def _document(self) -> Mapping[str, Any]:

@@ -23,6 +23,7 @@ SPLITS = {
     "Meier/splits_final.json": json.dumps([{"train": NAMES[:8], "val": NAMES[8:10]}]),
     "dataset_0.json": json.dumps({"validation": [{"image": "images/c18.png"}]}),
     "train_test_split.yaml": "val: [c18, c19]\ntest:\n  - c20\n",
+    "data_split.json": "// no valid JSON\n" + json.dumps(SPLIT),
     "split.csv": ROWS,
     "partition.tsv": "val\ttest\nc18\tc20\n",
     "test.txt": "c20\nc21\n",
