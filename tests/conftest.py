@@ -1,5 +1,6 @@
 """Settings for all tests, and what happens when one is skipped."""
 
+import functools
 import gc
 import multiprocessing
 import os
@@ -10,6 +11,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
+import typer.main
 
 pytest_plugins = ["tests.brief", "tests.properties", "tests.timing"]
 
@@ -41,6 +43,14 @@ def share():
 
     with shared_servers() as share:
         yield share
+
+
+@pytest.fixture(scope="session", autouse=True)
+def parameters_read_once():
+    """Typer evaluates the annotations of all commands at each call, which takes longer than most commands."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(typer.main, "get_params_from_function", functools.cache(typer.main.get_params_from_function))
+        yield
 
 
 def pytest_addoption(parser):

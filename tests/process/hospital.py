@@ -13,7 +13,7 @@ from tests.process.toy_federation import PAUSING_PROGRAM, documents
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
-from fedward_cli.local.processes import Addresses, Commands
+from fedward_cli.local.processes import SERVICES, Addresses, Commands, running_shared_server
 
 SITE = "north"
 NOTHING = {}
@@ -36,18 +36,23 @@ class Hospital:
         self.hub = issue_certificates(self.out, attempt.plan, now)
         write_job_tokens(self.out, job, attempt, self.aggregator, now)
         self._commands = Commands(self.out, attempt, addresses)
+        self._forks = Commands(self.out, attempt, addresses, running_shared_server(SERVICES))
         self._data = job.data_folder(SITE)
         self.pause = self._data / "pause-2"
         """The trainer stays in round 2 while this file exists."""
         self._started = []
 
     def start(self, gateway=NOTHING, trainer=NOTHING):
-        """Start the processes, gateway and trainer with additional environment variables."""
-        initialise = self._commands.initialise()
+        """Start the processes, gateway and trainer with additional environment variables.
+
+        The gateway, and a trainer with such variables, start as in a pod. The other processes are forks.
+        """
+        initialise = self._forks.initialise()
         subprocess.run(initialise.argv, env=initialise.environment, check=True)
         self._run(self._commands.gateway(SITE), gateway)
-        self._run(self._commands.aggregator(), NOTHING)
-        self.trainer = self._run(self._commands.trainer(SITE, self._data), trainer)
+        self._run(self._forks.aggregator(), NOTHING)
+        commands = self._commands if trainer else self._forks
+        self.trainer = self._run(commands.trainer(SITE, self._data), trainer)
 
     def log(self, process=f"gateway-{SITE}"):
         return self.out.log(process).read_text()

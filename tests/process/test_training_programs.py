@@ -223,6 +223,7 @@ async def test_the_next_task_runs_after_one_that_was_cancelled_while_the_program
         assert (await second).samples == 3
 
 
+@pytest.mark.usefixtures("forked")
 async def test_local_tensors_are_kept_when_the_site_misses_a_round(tmp_path):
     text = SMALL.format(work="model['w'] += 1 + model['head.w'][0]; model['head.w'] += 1")
     text = text.replace("model = {", "model = {'head.w': np.zeros(1, 'f4'), ")
@@ -333,6 +334,7 @@ def test_a_program_for_several_gpus_creates_the_first_model_without_any(tmp_path
     assert first_model(tmp_path, statement, processes=2)["w"] == 1
 
 
+@pytest.mark.usefixtures("forked")
 def test_a_gpu_before_connect_is_explained(tmp_path):
     with pytest.raises(RefusedError, match=r"only after fedward\.connect"):
         first_model(tmp_path, "raise RuntimeError('No CUDA GPUs are available')", processes=1)
@@ -350,6 +352,7 @@ async def test_a_hanging_program_is_restarted_and_leaves_its_stack_in_the_log(tm
     ("work", "error"),
     [("1 / 0", FreshPodError), ("model['w'] += np.nan", RefusedError), ("import missing", RefusedError)],
 )
+@pytest.mark.usefixtures("forked")
 async def test_only_a_program_that_keeps_crashing_asks_for_a_fresh_pod(tmp_path, work, error):
     async with started(tmp_path, SMALL.format(work=work), options={"has_fresh_pods": True}, w=(2, 2)) as program:
         with pytest.raises(error):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from datetime import timedelta
 from pathlib import Path
 
@@ -15,6 +16,12 @@ from fedward_protocol.files import replacing
 
 def render(template: str, **values: object) -> str:
     """Render a file of `template/`."""
+    return _environment().get_template(template).render(**values)
+
+
+@functools.cache
+def _environment() -> Environment:
+    """Return the one environment, which keeps the templates that it has compiled."""
     environment = Environment(
         loader=PackageLoader("fedward_cli.report", "template"),
         autoescape=select_autoescape(),  # sites choose their names
@@ -30,7 +37,7 @@ def render(template: str, **values: object) -> str:
     environment.globals["guarantees"] = guarantees
     environment.globals["classifier"] = classifier
     environment.globals["between_sites"] = between_sites
-    return environment.get_template(template).render(**values)
+    return environment
 
 
 def write_private_page(path: Path, template: str, **values: object) -> None:

@@ -70,14 +70,25 @@ def _alternatives(masks: _Maps) -> Iterator[tuple[str, _Maps]]:
 def _strength(values: NDArray[Any]) -> NDArray[np.float64]:
     """Downsample an image to a fixed coarse grid, and return its gradient magnitude, scaled to the range 0 to 255."""
     grid = _PICTURE_GRID if values.shape[2] == 1 else _VOLUME_GRID
-    counts = [cells * _SAMPLES_IN_CELL if cells > 1 else 1 for cells in grid]
-    places = [
-        (2 * np.arange(count) + 1) * size // (2 * count) for count, size in zip(counts, values.shape, strict=True)
-    ]
-    in_cells = [length for cells, count in zip(grid, counts, strict=True) for length in (cells, count // cells)]
-    coarse = values[np.ix_(*places)].reshape(in_cells).mean(axis=(1, 3, 5), dtype=np.float64)
+    coarse = _downsample(values, grid)
     strength = np.linalg.norm(np.gradient(coarse.squeeze()), axis=0).reshape(grid)
     return np.asarray(255 * strength / (strength.max() or 1))
+
+
+def _downsample(values: NDArray[Any], grid: Sequence[int]) -> NDArray[np.float64]:
+    """Return the mean of evenly spaced voxels in each cell of a grid."""
+    places = []
+    samples = []
+    for cells, size in zip(grid, values.shape, strict=True):
+        count = cells * _SAMPLES_IN_CELL if cells > 1 else 1
+        # A short axis has fewer voxels than samples. Each of them is read only once.
+        distinct, positions = np.unique((2 * np.arange(count) + 1) * size // (2 * count), return_inverse=True)
+        places.append(distinct)
+        samples.append(positions.reshape(cells, -1))
+    coarse = values[np.ix_(*places)]
+    for in_cells in samples:  # each pass averages the first axis, and makes it the last
+        coarse = np.moveaxis(coarse[in_cells].mean(axis=1, dtype=np.float64), 0, -1)
+    return coarse
 
 
 def _peculiar(maps: Sequence[NDArray[np.uint8]]) -> _Maps:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Annotated, Any, Literal
@@ -257,8 +258,14 @@ class Window(Resource):
     end: ClockTime = Field(description="End time")
 
 
+@functools.cache
+def _time_zones() -> frozenset[str]:
+    """Return the names of all time zones. Listing them opens hundreds of files."""
+    return frozenset(available_timezones())
+
+
 def _check_zone(name: str) -> str:
-    if name not in available_timezones():
+    if name not in _time_zones():
         raise ValueError(f'no time zone is called "{name}"; write it as "Europe/London"')
     return name
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import math
 from dataclasses import dataclass
 
@@ -49,6 +50,7 @@ class Sampling:
                 enough = middle
         return enough
 
+    @functools.lru_cache(maxsize=1024)  # noqa: B019 - an instance is two numbers, and the same search is often repeated
     def epsilon(self, noise_multiplier: float, delta: float, *, is_changed: bool = False) -> float:
         """Return DP-SGD's ε for adding or removing a patient, or with `is_changed` for replacing a patient's data."""
         from dp_accounting import GaussianDpEvent, NeighboringRelation, PoissonSampledDpEvent, SelfComposedDpEvent

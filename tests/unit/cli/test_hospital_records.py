@@ -38,7 +38,7 @@ def pod(tmp_path, monkeypatch):
     """Return the folder that stands for the cluster and for the gateway's volumes."""
     folder = tmp_path / "pod"
     (folder / "state").mkdir(parents=True)
-    (folder / "kubectl").write_text(f"#!{sys.executable}{KUBECTL}")
+    (folder / "kubectl").write_text(f"#!{sys.executable} -IS{KUBECTL}")
     (folder / "kubectl").chmod(0o755)
     monkeypatch.setenv("PATH", str(folder))
     answer(folder, "pods", {"metadata": {"name": "gateway"}, "status": {"phase": "Running"}})

@@ -22,7 +22,8 @@ def environment_of(extras, folder):
     """Return variables with which Python cannot import what the extras do not install."""
     allowed = {canonicalize_name(name) for extra in extras.split(",") for name in locked(extra)} | {"fedward"}
     others = [name for name, found in distributions().items() if allowed.isdisjoint(map(canonicalize_name, found))]
-    (folder / "sitecustomize.py").write_text(f"import sys; sys.modules.update(dict.fromkeys({others!r}))")
+    startup = (ROOT / "tests/startup/sitecustomize.py").read_text()
+    (folder / "sitecustomize.py").write_text(f"{startup}import sys; sys.modules.update(dict.fromkeys({others!r}))")
     return os.environ | {"PYTHONPATH": str(folder), "PATH": ""}
 
 
