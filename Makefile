@@ -87,7 +87,7 @@ process: setup
 # These tests often wait for timers, so a third worker keeps both cores busy.
 cluster: setup  ## operators, charts and commands against a real API server (after `make kube`)
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and not thorough' tests/cluster
-extended: setup ## runs of earlier releases, the examples, and simulations of the coverage of intervals
+extended: setup ## tutorials, examples, statistical simulations, further trainings, and runs of earlier releases
 	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended and not thorough' $(call marked,extended)
 extended-all: setup ## the same, and mixed federations with the oldest releases
 	@$(PYTEST) -n $(WORKERS) -rfEs -m extended $(call marked,extended)

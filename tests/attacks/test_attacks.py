@@ -7,7 +7,7 @@ from tests.attacks.attacks import ATTACKS, HOSPITALS, PAGE, Attack, colluding_ho
 
 from fedward_protocol.plan import NormClip, Percentile
 
-pytestmark = pytest.mark.torch
+pytestmark = [pytest.mark.torch, pytest.mark.extended]
 
 
 @pytest.mark.parametrize("attack", ATTACKS, ids=lambda attack: attack.run.__name__)

@@ -26,7 +26,7 @@ from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol.plan import DifferentialPrivacy, Optimizer, SharedNoise, Training
 
-pytestmark = pytest.mark.torch
+pytestmark = [pytest.mark.torch, pytest.mark.extended]
 
 CANARIES = 300
 COORDINATES = 1200

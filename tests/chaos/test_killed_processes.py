@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import random
 import signal
@@ -18,6 +19,7 @@ from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.process
 
+SEEDS = int(os.environ.get("FEDWARD_CHAOS_SEEDS", "2"))
 VICTIMS = {
     "aggregator": "fedward_server",
     "gateway": "fedward_node.gateway",
@@ -59,24 +61,28 @@ AGGREGATION = (("aggregation.secure=false",), ("aggregation.secure=true",))
 
 @pytest.fixture(scope="module")
 def undisturbed(tmp_path_factory, share):
-    """Return the model's file after a run without and one with secure aggregation."""
+    """Return a function that gives the model's file after a run with some settings."""
     share(SERVICES)
     share([])
-    folders = [tmp_path_factory.mktemp("undisturbed") for _ in AGGREGATION]
-    for folder, settings in zip(folders, AGGREGATION, strict=True):
+
+    @functools.cache
+    def model_of(settings):
+        folder = tmp_path_factory.mktemp("undisturbed")
         result = federate(folder, overrides=settings)
         assert (result.state, {site.rounds for site in result.sites}) == ("Completed", {result.rounds_done})
-    return [folder / "out" / "model.safetensors" for folder in folders]
+        return folder / "out" / "model.safetensors"
+
+    return model_of
 
 
 def test_secure_aggregation_gives_the_same_model_within_fixed_point_error(undisturbed):
-    plain, secure = map(read_tensors, undisturbed)
+    plain, secure = (read_tensors(undisturbed(settings)) for settings in AGGREGATION)
     for name, values in plain.items():
         np.testing.assert_allclose(secure[name], values, atol=1e-4)
         assert not np.array_equal(secure[name], values)
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("FEDWARD_CHAOS_SEEDS", "2"))))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.extended) for seed in range(1, SEEDS))])
 @pytest.mark.parametrize("kind", VICTIMS)
 @pytest.mark.linux
 def test_a_killed_process_changes_nothing_in_the_result(tmp_path, undisturbed, kind, seed):
@@ -85,5 +91,5 @@ def test_a_killed_process_changes_nothing_in_the_result(tmp_path, undisturbed, k
     result = federate(tmp_path, killer, AGGREGATION[is_secure])
     assert result.state == "Completed"
     assert killer.killed > 0
-    assert (tmp_path / "out" / "model.safetensors").read_bytes() == undisturbed[is_secure].read_bytes()
+    assert (tmp_path / "out" / "model.safetensors").read_bytes() == undisturbed(AGGREGATION[is_secure]).read_bytes()
     assert all(verify(tmp_path / "out" / "audit" / site).broken is None for site in SITES)

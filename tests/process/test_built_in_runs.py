@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 
 import pytest
 from tests import releases
@@ -106,4 +107,5 @@ def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path, m
     assert (tmp_path / "out/examples/north.npz").exists()
     imported = re.findall(r"\| +(\S+)$", (tmp_path / "out/logs/examples-north.log").read_text(), re.MULTILINE)
     assert "fedward_node.trainer.main" in imported
-    assert "torch" not in imported, "the pictures are drawn by a fork of the process that has imported it"
+    if sys.platform == "linux":  # other systems have no fork server
+        assert "torch" not in imported, "the pictures are drawn by a fork of the process that has imported it"

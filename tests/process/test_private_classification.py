@@ -13,7 +13,12 @@ from tests.unit.imaging.classification.factories import (
 
 from fedward_cli.records import read_result
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.torch,
+    pytest.mark.extended,
+    pytest.mark.usefixtures("classification_server"),
+]
 
 SITES = ("south", "west")
 

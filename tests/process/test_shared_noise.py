@@ -6,7 +6,12 @@ import pytest
 from tests.process.in_process import fedward
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.torch,
+    pytest.mark.extended,
+    pytest.mark.usefixtures("classification_server"),
+]
 
 SITES = ("east", "north", "south")
 SETTINGS = (

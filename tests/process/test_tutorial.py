@@ -14,7 +14,7 @@ from tests.process.in_process import fedward
 from tests.unit.cli.scans import LABELS, write_site
 from tests.unit.imaging.classification.factories import published_backbone
 
-pytestmark = [pytest.mark.process, pytest.mark.torch]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
 
 SHORT = "--rounds 1 --set training.localSteps=2"
 

@@ -20,7 +20,7 @@ from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_result
 
-pytestmark = [pytest.mark.process, pytest.mark.torch]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
 
 SETTINGS = (
     "model.network={name: UNet, args: {spatial_dims: 2, channels: [4, 8], strides: [2], num_res_units: 1}}",

@@ -36,8 +36,8 @@ def write_lesions(root, second_is_lesion):
 @pytest.mark.parametrize(
     ("network", "depth", "activation", "second_is_lesion"),
     [
-        (RESNET, 1, "softmax", False),
-        (MOBILENET, 1, "softmax", False),
+        pytest.param(RESNET, 1, "softmax", False, marks=pytest.mark.extended),
+        pytest.param(MOBILENET, 1, "softmax", False, marks=pytest.mark.extended),
         (UNET, 4, "sigmoid", False),
         (UNET, 4, "softmax", True),
     ],

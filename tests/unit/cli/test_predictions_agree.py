@@ -66,7 +66,11 @@ def masks_of(labels):
 
 @pytest.mark.parametrize(
     ("activation", "channels", "spacing"),
-    [("softmax", ("T2",), [1.8, 1.3, 1.6]), ("sigmoid", ("CT", "PET"), [1.8, 1.3, 1.6]), ("softmax", ("CT",), None)],
+    [
+        ("softmax", ("T2",), [1.8, 1.3, 1.6]),
+        pytest.param("sigmoid", ("CT", "PET"), [1.8, 1.3, 1.6], marks=pytest.mark.extended),
+        pytest.param("softmax", ("CT",), None, marks=pytest.mark.extended),
+    ],
 )
 def test_volumes(activation, channels, spacing, tmp_path):
     data = models.organ_dataset(tmp_path / "data", channels)
@@ -100,8 +104,8 @@ def test_volumes(activation, channels, spacing, tmp_path):
     ("channels", "grid"),
     [
         (("red", "green", "blue"), {"spacing": [1.2, 0.8]}),
-        (("xray",), {}),
-        (("xray",), {"resize": True}),
+        pytest.param(("xray",), {}, marks=pytest.mark.extended),
+        pytest.param(("xray",), {"resize": True}, marks=pytest.mark.extended),
         (("xray",), {"resize": True, "pictureSize": [36, 24]}),
     ],
 )

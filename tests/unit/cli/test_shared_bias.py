@@ -1,6 +1,7 @@
 """The interval of a mean of noisy AUCs covers the truth although each site's is pulled towards a half."""
 
 import numpy as np
+import pytest
 from scipy.special import expit, logit, ndtr
 
 from fedward_cli.records.pooling import Pool, SiteEvaluation
@@ -11,6 +12,7 @@ from fedward_protocol.scores.estimates.noisy_sums import NoisySums, class_contri
 from fedward_protocol.scores.summaries import Summaries
 
 
+@pytest.mark.extended
 def test_the_interval_within_sites_covers_the_auc_of_narrow_probabilities():
     random = np.random.default_rng(0)
     labels = (np.arange(125) < 25).astype(float)
