@@ -40,6 +40,7 @@ def write_job(folder):
         policy["spec"]["keepModels"] = 1
         policy["spec"]["privacy"] = {"evaluation": {"subgroups": ["shape"]}}
     spec = {"model": {"auto": {}}, "data": {"dataset": "lesions"}, "sites": {"names": names}}
+    spec["data"]["validationFraction"] = 0.25  # north then has the 15 patients that calibrate a limit
     spec["evaluation"] = {"externalSites": ["west"], "subgroups": {"shape": ["flat", "round"]}}
     job = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "classification"}}
     (folder / "job.yaml").write_text(dump_all([job | {"spec": spec}, *documents]))

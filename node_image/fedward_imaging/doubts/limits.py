@@ -20,15 +20,17 @@ from statistics import NormalDist
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from fedward_imaging.doubts.pooling import Floats, read_row, row_length, write_row
+from fedward_imaging.doubts.pooling import Floats, read_row, rounded_variance, row_length, write_row
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
 
 DEFAULT_CONFIDENCE = 0.8
 """The confidence limit of a region that has no calibrated limit."""
 ROW_LENGTH = row_length(2)
 
-_FEWEST_PATIENTS = 3
-"""The fewest patients whose statistics a site submits. The values of two could be computed from mean and variance."""
+_MEAN_STEP = 0.5
+"""A site rounds its mean to this many standard deviations, so that one patient seldom changes it."""
+_LEAST_DEVIATION = 0.1
 _DISTANCE_DEVIATIONS = 3.5
 """The distance limit lies this many standard deviations above the mean, to allow for other hospitals' scanners."""
 _DISTANCE_SPREAD = (0.2, 0.4)
@@ -52,7 +54,7 @@ def may_describe(patients: int, min_cases: int) -> bool:
 
     The statistics set the limits beyond which a prediction is flagged as doubtful.
     """
-    return patients >= _FEWEST_PATIENTS and not is_small_group(patients, min_cases)
+    return patients >= FEWEST_PROFILED_PATIENTS and not is_small_group(patients, min_cases)
 
 
 def first_rows(regions: int) -> NDArray[np.float32]:
@@ -137,8 +139,12 @@ class Limits:
 
 
 def _write_moments(values: ArrayLike) -> NDArray[np.float32]:
-    logarithms = np.log(np.clip(values, _LEAST_VALUE, 1 / _LEAST_VALUE)) / _UNIT
-    return write_row([logarithms.mean(), np.square(logarithms).mean()])
+    """Encode the mean and mean square of the values' logarithms, after rounding their mean and variance."""
+    logarithms = np.log(np.clip(values, _LEAST_VALUE, 1 / _LEAST_VALUE))
+    variance = rounded_variance(max(float(logarithms.var()), _LEAST_DEVIATION**2))
+    step = _MEAN_STEP * math.sqrt(variance)
+    mean = step * round(float(logarithms.mean()) / step)
+    return write_row([mean / _UNIT, (mean**2 + variance) / _UNIT**2])
 
 
 def _upper_limit(row: Floats, deviations: float, least_spread: float, most_spread: float) -> float | None:

@@ -9,6 +9,7 @@ whose checksums fail counts as missing.
 
 from __future__ import annotations
 
+import math
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -29,6 +30,11 @@ def row_length(means: int) -> int:
     The vector also holds a weight and checksums.
     """
     return 1 + means + _CHECKSUMS
+
+
+def rounded_variance(variance: float) -> float:
+    """Round a positive variance to a power of √2, so that one patient seldom changes it."""
+    return math.pow(2, round(2 * math.log2(variance)) / 2)
 
 
 def write_row(means: ArrayLike) -> NDArray[np.float32]:

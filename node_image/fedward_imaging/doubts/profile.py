@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.doubts.pooling import Floats, read_row, write_row
+from fedward_imaging.doubts.pooling import Floats, read_row, rounded_variance, write_row
 from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, SCAN_PROFILE, SCAN_PROFILE_LENGTH
 from fedward_protocol.tensors import has_covariance
 
@@ -105,7 +105,7 @@ def _coarse_row(mean: Floats, variance: float) -> NDArray[np.float32]:
     The variance is rounded to a power of √2. The vector holds means and mean squares, because the variances of several
     sites cannot be averaged.
     """
-    variance = 2 ** (round(2 * math.log2(max(variance, _LEAST_VARIANCE))) / 2)
+    variance = rounded_variance(max(variance, _LEAST_VARIANCE))
     step = _STEP * math.sqrt(variance)
     rounded = step * np.round(mean / step).astype(int)  # a float would keep the sign of a mean that becomes 0
     return write_row(np.append(rounded, np.square(rounded) + variance))

@@ -64,11 +64,11 @@ def lesion_plan(**sections):
 
 @pytest.fixture(scope="module")
 def study(tmp_path_factory):
-    """Of five validation pictures, the last has a lesion that can hardly be seen."""
+    """Of 16 validation pictures, the last has a lesion that can hardly be seen."""
     published(MOBILENET_V3)
     folder = tmp_path_factory.mktemp("checks")
     data = folder / "data"
-    names = [f"case{number:02}" for number in range(20)]
+    names = [f"case{number:02}" for number in range(31)]
     for number, name in enumerate(names):
         picture = draw(number, "benign", "round")
         is_lesion = picture > 120
@@ -90,13 +90,13 @@ def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(
     monkeypatch.setenv(VARIABLE, str(tmp_path / "nowhere"))
     scans = write_new_scans(tmp_path / "scans")
 
-    assert models.predict(bundle, scans, study.data / "imagesTr/case19_0000.png", "--out", tmp_path / "out") == 0
+    assert models.predict(bundle, scans, study.data / "imagesTr/case30_0000.png", "--out", tmp_path / "out") == 0
 
     notes = {row["case"]: row["note"] for row in models.table(tmp_path / "out")}
     assert notes["usual"] == ""
     assert UNFAMILIAR in notes["stripes"]
-    assert "confidence of lesion" in notes["case19"]
-    assert study.metrics["was_poor"] == study.metrics["was_doubted"] == study.metrics["was_poor_and_doubted"] == [1, 5]
+    assert "confidence of lesion" in notes["case30"]
+    assert study.metrics["was_poor"] == study.metrics["was_doubted"] == study.metrics["was_poor_and_doubted"] == [1, 16]
     _, doubts, _ = capsys.readouterr().out.splitlines()
     assert doubts.startswith("2 of 3 results need a look")
     assert "not every check" not in doubts
@@ -141,8 +141,9 @@ def test_a_fine_tuned_classifier_points_out_a_scan_of_another_kind(tmp_path):
     from fedward_imaging.classification.predictor import Predictor
 
     published(MOBILENET_V3)
-    write_pictures(tmp_path / "data", 0, 24, shapes=["round"])
+    write_pictures(tmp_path / "data", 0, 30, shapes=["round"])
     plan = classifier_plan(args={"trained_blocks": 1}, localSteps=1, predictionChecks=True, coarseProfile=True)
+    plan = plan.model_copy(update={"data": plan.data.model_copy(update={"validation_fraction": 0.5})})
     agent.run(plan, tmp_path / "data", agent.create_model(plan, tmp_path), tmp_path / "s", [{}, {}])
     predictor = Predictor(plan, tmp_path / "s/2.safetensors", {})
 

@@ -79,10 +79,15 @@ def test_a_profile_that_is_no_mean_any_more_is_not_used(change, is_usable):
 def test_one_good_result_in_a_hundred_gets_a_note_however_many_regions_it_has(regions):
     validation, new = 1.01 - np.random.default_rng(0).lognormal(-3, 0.4, (2, 5000, len(regions)))
     rows = first_rows(len(regions))
-    rows[1::2] = [confidence_row(each) for each in validation.T]
+    rows[1::2] = [np.mean([confidence_row(site) for site in np.split(each, 250)], axis=0) for each in validation.T]
     limits = Limits.read(rows, regions)
     noted = [bool(limits.notes(dict(zip(regions, each, strict=True)))) for each in new]
     assert np.mean(noted) == pytest.approx(0.01, abs=0.004)
+
+
+def test_replacing_a_validation_patient_usually_leaves_a_sites_profile_the_same():
+    sites = 1.01 - np.random.default_rng(0).lognormal(-3, 0.4, (200, 16))
+    assert np.mean([np.array_equal(confidence_row(each[1:]), confidence_row(each[:-1])) for each in sites]) > 0.5
 
 
 def test_an_empty_region_gets_a_note_only_if_nearly_all_validation_results_have_it():
@@ -94,7 +99,7 @@ def test_an_empty_region_gets_a_note_only_if_nearly_all_validation_results_have_
 
 
 @pytest.mark.torch
-@pytest.mark.parametrize(("patients", "min_cases", "leaves"), [(2, 0, False), (3, 0, True), (4, 5, False)])
+@pytest.mark.parametrize(("patients", "min_cases", "leaves"), [(14, 0, False), (15, 0, True), (16, 17, False)])
 def test_no_profile_describes_too_few_patients_however_many_cases_they_have(patients, min_cases, leaves):
     from fedward_imaging.datasets.dataset import Listed
     from fedward_imaging.doubts.calibration import describable
