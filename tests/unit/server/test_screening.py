@@ -232,3 +232,9 @@ def test_a_required_filter_that_works_against_the_jobs_settings_is_named(bench, 
     verdicts = [(site.name, each) for site in status.sites for each in site.update_verdicts]
     found = [(name, each.reason, f"add {named} " in each.statement) for name, each in verdicts]
     assert found == [("north", "FiltersAdded", True)] * bool(named)
+
+
+def test_a_site_counts_for_no_more_cases_than_the_weight_cap(tmp_path):
+    job = Rounds(tmp_path, ("north", "south"), size=1, training=Training(weight_cap=30))
+    job.train([[1.0], [2.0]], cases=[10, 1000])
+    assert TensorFile(job.models.path(1)).read("w", 0, 1) == pytest.approx([1.75])

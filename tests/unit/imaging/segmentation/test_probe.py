@@ -1,6 +1,7 @@
 """The linear head on frozen DINOv2 features, from its training program to its bundle."""
 
 import runpy
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -83,3 +84,24 @@ def test_a_few_windows_stand_for_a_long_volume_and_show_its_smallest_region(tmp_
     assert sum(each.weight for each in windows) == pytest.approx(200)
     voxels = sum(each.weight * (each.read()[1] == INSIDE).sum(dim=(1, 2)) for each in windows)
     assert voxels.tolist() == pytest.approx([6400, 4])
+
+
+def test_a_patient_with_many_extreme_windows_moves_the_sum_by_its_bound_and_no_more():
+    import torch
+    from tests.attacks.test_canaries import DINOv2Probe, canary_window
+
+    from fedward_imaging.segmentation.probe_fit import ProbeFit
+
+    sums = []
+
+    def record(total, bound, patients, largest_weight):
+        sums.append(total / bound)
+        return 0 * total
+
+    plan = probe_plan(2, ["lesion"], differentialPrivacy={"targetEpsilon": 8})
+    others = [[canary_window(number)] for number in range(3)]
+    for patients in (others, [*others, [canary_window(number % 2) for number in range(12)]]):
+        torch.manual_seed(0)
+        ProbeFit(DINOv2Probe(3, 1, 1), patients, plan, SimpleNamespace(noisy_mean=record)).take_step(1.0)
+
+    assert np.linalg.norm(sums[1] - sums[0]) == pytest.approx(1, abs=1e-5)

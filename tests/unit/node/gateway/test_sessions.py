@@ -285,3 +285,10 @@ async def test_a_token_can_withhold_the_number_of_training_cases(site, hub):
     call = await site.connect(hides_training_cases=True)
     assert (await hub.receive("hello")).training_cases == 0
     call.cancel()
+
+
+@pytest.mark.parametrize(("cases", "sent"), [(4, 0), (5, 5)])
+async def test_the_number_of_cases_set_aside_leaves_only_from_min_cases_on(site, hub, cases, sent):
+    call = await site.connect(site.hello(set_aside_cases=cases), min_cases=5)
+    assert (await hub.receive("hello")).set_aside_cases == sent
+    call.cancel()

@@ -21,3 +21,11 @@ def test_the_servers_steps_follow_its_schedule(schedule, steps, tmp_path):
 
 def test_a_plan_without_a_schedule_has_no_field_that_older_sites_would_refuse():
     assert "serverSchedule" not in FedAvgM(algorithm="FedAvgM").model_dump(by_alias=True)
+
+
+def test_the_servers_momentum_lasts_from_round_to_round(tmp_path):
+    job = Rounds(tmp_path, ("north",), size=1, aggregation=FedAvgM(algorithm="FedAvgM", server_momentum=0.5))
+    for _ in range(3):
+        job.train([[1.0]])
+    weights = [read_tensors(job.models.path(number))["w"][0] for number in range(4)]
+    assert np.diff(weights) == pytest.approx([1, 1.5, 1.75])
