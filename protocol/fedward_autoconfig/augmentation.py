@@ -32,6 +32,8 @@ def choose_mirror(draft: Draft, pool: Pool, geometry: Geometry | None = None) ->
     if sided and pool.dimensions == 2:
         sided = set(axes)  # a 2D image does not record how the body lies in it
     sided.update(axis for site in pool.sites.values() for axis in site.sided_axes if axis in axes)
+    if draft.is_private and len(draft.get("data.regions") or ()) > 1:
+        sided = set(axes)  # only the masks could show that two labels are no pair
 
     mirror = [axis for axis in axes if axis not in sided]
     reason = "no label belongs to one side of the body"

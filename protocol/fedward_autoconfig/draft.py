@@ -125,6 +125,14 @@ class Draft:
         finally:
             self.effort = own
 
+    def usable(self, site: Statistics) -> Statistics:
+        """Return what the rules may use of a site's statistics.
+
+        Everyone with the model sees its settings, and ε does not cover them. Those of a private job must therefore not
+        depend on anybody's masks.
+        """
+        return site.with_declared_labels() if self.is_private else site
+
     def training_samples(self, sites: Iterable[Statistics]) -> list[int]:
         """Estimate each site's training cases, or with differential privacy its training patients."""
         return [estimate_training(site.patients if self.is_private else site.cases, self.held_out) for site in sites]

@@ -72,7 +72,7 @@ def inherit(
     if earlier is None or task is None or not _may_have(draft, task):
         return Inheritance(draft.spec)
     plan = earlier.plan
-    known = list(sites)
+    known = [draft.usable(site) for site in sites]
     has_same_axes = _has_axes_of(draft, plan, known)
     _inherit_channels(draft, plan, known)
     inherit_targets(draft, plan)

@@ -75,7 +75,8 @@ def configure(
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)
 
-    rules_of(task_of_job(task, has_targets=False)).configure(draft, pool_sites(statistics), memory_gib)
+    pool = pool_sites({name: draft.usable(site) for name, site in statistics.items()})
+    rules_of(task_of_job(task, has_targets=False)).configure(draft, pool, memory_gib)
     return Configuration(draft.spec, tuple(draft.choices))
 
 

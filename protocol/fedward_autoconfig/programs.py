@@ -25,7 +25,7 @@ def configure_program(statistics: Mapping[str, Statistics], given: Mapping[str, 
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
     """
     draft = Draft(given, "quick")
-    pool = pool_sites(statistics)
+    pool = pool_sites({name: draft.usable(site) for name, site in statistics.items()})
     choose_modalities(draft, pool, may_lack=bool(draft.get("training.channelDropout")))
     rules_of(task_of_job(None, has_targets=bool(draft.get("data.targets")))).choose_labels(draft, pool)
     data = given["data"] | {name: value for name, value in draft.spec["data"].items() if name in _FIELDS}

@@ -111,6 +111,8 @@ class TokenSubject(Frozen):
     attempt: Attempt
     site: Name
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
+    patient_budget: object = Field(None, exclude=True)
+    """A trainer needs only whether there is one."""
 
 
 class JobToken(Frozen):

@@ -44,6 +44,7 @@ class Reason(StrEnum):
     STORAGE_FULL = "StorageFull"
     FILTER_FAILED = "FilterFailed"
     BUDGET_SPENT = "BudgetSpent"
+    PATIENTS_UNDECLARED = "PatientsUndeclared"
     TOO_FEW_CASES = "TooFewCases"
     SECURE_AGGREGATION_FAILED = "SecureAggregationFailed"
     AUDIT_FAILED = "AuditFailed"
@@ -112,7 +113,8 @@ _SENTENCES: dict[Reason, str] = {
     Reason.BAD_METRICS: "the metrics are missing, too many, badly named or not finite",
     Reason.STORAGE_FULL: "no space left on the disk; free space to continue",
     Reason.FILTER_FAILED: "a privacy filter failed, so nothing was sent",
-    Reason.BUDGET_SPENT: "the dataset's privacy budget is spent",
+    Reason.BUDGET_SPENT: "the dataset's privacy budget is spent, or too little of it is left for this job",
+    Reason.PATIENTS_UNDECLARED: "the dataset has a budget for patients, but does not declare its patients",
     Reason.TOO_FEW_CASES: "the dataset has too few cases for the site's policy",
     Reason.SECURE_AGGREGATION_FAILED: "secure aggregation cannot continue without a risk for a site's update",
     Reason.AUDIT_FAILED: "the audit log could not be written, so nothing was sent",

@@ -23,12 +23,24 @@ The first holds the ID of the key for pseudonyms. The second exists if the site 
 """
 
 EventName = Literal[
-    "approved", "declined", "withdrawn", "decline_lifted", "rejected", "statistics", "erased", "retention", "policy"
+    "approved",
+    "declined",
+    "withdrawn",
+    "decline_lifted",
+    "rejected",
+    "statistics",
+    "erased",
+    "retention",
+    "policy",
+    "ended",
 ]
 
 
 class SiteEvent(Frozen):
-    """A decision of the hospital, an erasure, or a release of statistics. If it is sent again, it has the same `id`."""
+    """A decision of the hospital, an erasure, a release of statistics, or the end of a job.
+
+    If it is sent again, it has the same `id`.
+    """
 
     id: Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
     event: EventName

@@ -4,6 +4,7 @@ import math
 
 import numpy as np
 import pytest
+from tests.unit.node.factories import refusal_of
 from tests.unit.node.scoring import classified, new_job, noisy_of, released, trainers_evaluation
 
 import fedward
@@ -100,12 +101,13 @@ async def test_a_second_model_learns_nothing_of_the_test_patients(site):
 
 
 async def test_the_patient_budget_ends_averaging_over_jobs(site):
-    budget = PatientBudget(epsilon=8)
+    budget = PatientBudget(epsilon=4)
     scores = chosen_model(is_present=True)
 
-    left = [await in_a_new_job(site, scores, epsilon=3, patient_budget=budget) for _ in range(4)]
+    left = [await in_a_new_job(site, scores, epsilon=3, patient_budget=budget) for _ in range(2)]
 
-    assert [bool(noisy_of(each) or each.metrics) for each in left] == [True, True, False, False]
+    assert [bool(noisy_of(each) or each.metrics) for each in left] == [True, True]
+    assert await refusal_of(in_a_new_job(site, scores, epsilon=3, patient_budget=budget)) is Reason.BUDGET_SPENT
 
 
 async def test_the_budget_ends_averaging_of_noisy_updates(make_site, make_update):

@@ -33,7 +33,7 @@ def test_three_small_sites_are_warned_and_spend_the_promised_epsilon(tmp_path):
     assert printed.index("learn little for its ε: with 769 trained parameters") < printed.index("round 1/3")
     assert "learn little for its ε" in (tmp_path / "run/model-card.md").read_text("utf-8")
     assert "Gaussian noise to clipped gradients. That gives each training patient differential privacy" in printed
-    assert "with ε = 1, δ = 1e-05, if " in printed
+    assert "with ε = 1, δ = 1e-05 (2.15 for a changed diagnosis) if " in printed
     lines = [line for log in (tmp_path / "run/audit").rglob("*.jsonl") for line in log.read_text().splitlines()]
     updates = [record["facts"] for record in map(json.loads, lines) if record["event"] == "update"]
     last = [each for each in updates if each["round"] == 3]

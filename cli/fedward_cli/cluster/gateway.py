@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ from fedward_cli.cluster.kubectl import ClusterError, find, kubectl, listed, pip
 from fedward_operator import naming
 from fedward_operator.api.policy import Budget
 from fedward_protocol.datasets.cohort import KEY_FILE
+from fedward_protocol.privacy.composition import JobLoss
 
 _SEND_LOG = (
     "import glob, os, sys, tarfile\n"
@@ -33,6 +34,14 @@ class Spent:
 
     updates: float | None
     patients: float
+
+
+@dataclass(frozen=True, slots=True)
+class JobLosses:
+    """What each job has spent of the budget for a data set's patients, and what unfinished ones plan, by uid."""
+
+    spent: Mapping[str, JobLoss]
+    reserved: Mapping[str, JobLoss]
 
 
 def find_gateway(namespace: str | None) -> str | None:
@@ -65,6 +74,19 @@ def spent(namespace: str | None, dataset: str, budget: Budget | None, same_patie
     """Return the ε that a data set and the data sets in `same_patients` have spent together."""
     delta = ("--delta", str(budget.delta)) if budget else ()
     return Spent(**ask(namespace, "spent", dataset, *same_patients, *delta))
+
+
+def job_losses(namespace: str | None, dataset: str, same_patients: Sequence[str] = ()) -> JobLosses:
+    """Return the losses of the jobs on a data set and on the data sets in `same_patients`.
+
+    Raises:
+        ClusterError: the gateway cannot be asked, or is older than 0.7.
+    """
+    answer = ask(namespace, "losses", dataset, *same_patients)
+    return JobLosses(
+        spent={job: JobLoss(**loss) for job, loss in answer["spent"].items()},
+        reserved={job: JobLoss(**loss) for job, loss in answer["reserved"].items()},
+    )
 
 
 def cohort_key(namespace: str | None) -> bytes:

@@ -96,7 +96,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     complete = partial(
         configured,
         limited,
-        found.statistics,
+        found.before_split(limited.spec.data.test_fraction),
         starts_from_resnet=initial == RESNET_UNET,
         earlier=job.earlier,
         obstacles=obstacles,

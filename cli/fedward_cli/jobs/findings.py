@@ -64,6 +64,15 @@ class SiteData:
     """The numbers of usable cases and of patients, by site."""
     inventory: list[str] = field(default_factory=list)
     """A line for each site on how its files were understood."""
+    declares_patients: dict[str, bool] = field(default_factory=dict)
+    """Whether a site declares the patient of every case, by site."""
+
+    def before_split(self, test_fraction: float | None) -> dict[str, Statistics]:
+        """Return the statistics with numbers of patients that include the job's test patients, as those on a hub do."""
+        return {
+            name: site.model_copy(update={"patients": round(site.patients / (1 - (test_fraction or 0)))})
+            for name, site in self.statistics.items()
+        }
 
     def targets(self) -> list[str]:
         """Return the names of all sites' classification targets. Each label of a multi-label column is one target."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from fedward_cli.jobs.findings import SiteData
@@ -30,7 +31,7 @@ def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[s
     """
     private = plan.training.differential_privacy
     # With a target, the number of patients changes no warning, and the search for the noise takes seconds.
-    counted = None if private and private.target_epsilon else found
+    counted = replace(found, usable={}) if found and private and private.target_epsilon else found
     warnings: list[str] = []
     for account in _accounts(job, plan, counted).values():
         seems_protected = account.training or account.held_out or account.whole_site or account.allowance.is_masked
@@ -42,8 +43,16 @@ def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[s
 
 def _accounts(job: JobFile, plan: Plan, found: SiteData | None) -> dict[str, Account]:
     patients = {site: count for site, (_, count) in found.usable.items()} if found else {}
+    declared = found.declares_patients if found else {}
     policies = {site: policy.spec for site, policy in job.policies.items()}
     return {
-        site: account_of(plan, site, policies.get(site), image=job.job.spec.image, patients=patients.get(site))
+        site: account_of(
+            plan,
+            site,
+            policies.get(site),
+            image=job.job.spec.image,
+            patients=patients.get(site),
+            declares_patients=declared.get(site),
+        )
         for site in plan.sites
     }

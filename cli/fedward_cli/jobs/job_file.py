@@ -38,8 +38,11 @@ from fedward_operator.hub.planning import (
     show_path,
 )
 from fedward_operator.site.admission import violates_privacy
+from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
 from fedward_protocol.plan import Ancestor, Plan, Script
+from fedward_protocol.privacy.composition import planned_loss
+from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.tasks import task_of_job
 
 FEDERATION = "fedward.localhost"
@@ -183,8 +186,10 @@ class JobFile:
             raise InputError(*(f"{self.path}: {site} has no folder {folders[site]}" for site in missing))
         return folders
 
-    def check_local(self) -> JobFile:
+    def check_local(self, *, is_new: bool = True) -> JobFile:
         """Check that the job can run on this machine, and return self. The data folders need not exist.
+
+        A run that was begun before, so that `is_new` is false, is left to the gateways' checks of the budgets.
 
         Raises:
             InputError: with everything that is missing.
@@ -199,10 +204,19 @@ class JobFile:
         plan = self.plan()
         for site in plan.sites:
             self.data_folder(site)
-        demands = {site: violates_privacy(plan, self.policies[site].spec.privacy, site) for site in plan.sites}
-        if lacks := [f"{self.path}: SitePolicy {site}: {each.message}" for site in demands for each in demands[site]]:
+        demands = {site: self.objections(plan, site, is_new=is_new) for site in plan.sites}
+        if lacks := [f"{self.path}: SitePolicy {site}: {each}" for site in demands for each in demands[site]]:
             raise InputError(*lacks)
         return self
+
+    def objections(self, plan: Plan, site: str, *, is_new: bool = True) -> list[str]:
+        """Return why the privacy section of a site's policy rejects the plan, given what is known of its data."""
+        privacy = self.policies[site].spec.privacy
+        found = [each.message for each in violates_privacy(plan, privacy, site, is_new=is_new)]
+        is_undeclared = self.site_data is not None and self.site_data.declares_patients.get(site) is False
+        if is_new and is_undeclared and privacy.patient_budget and planned_loss(plan, site):
+            found.append(f"{describe(Reason.PATIENTS_UNDECLARED)}; {DECLARE_PATIENTS}")
+        return found
 
     def manifest(self) -> str:
         """Return what a hub needs of the file as YAML: the job and its code, without sites and folders."""

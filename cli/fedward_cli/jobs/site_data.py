@@ -73,6 +73,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         if surveyed.statistics:
             found.statistics[site] = surveyed.statistics
             found.usable[site] = (surveyed.inspection.complete, surveyed.patients)
+            found.declares_patients[site] = surveyed.declares_patients
             brightness[site] = surveyed.brightness
     for each in [*compare_sites(found.statistics, list(found.targets())), *compare_patterns(brightness)]:
         warning = DataWarning(code=each.code, sites=each.sites, message=each.message, remedy=each.remedy)

@@ -120,7 +120,7 @@ def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Itera
     yield from _filter_warnings(job, plan)
     if not can_be_estimated(plan):
         return
-    statistics = (found or survey_sites(job, lambda _: None)).statistics
+    statistics = (found or survey_sites(job, lambda _: None)).before_split(plan.data.test_fraction)
     patients = [each.patients for site, each in statistics.items() if site in plan.training_sites]
     parameters = create_first_model(plan, job.path).trained_parameters(plan)
     if warning := learning_warning(plan, parameters, patients):

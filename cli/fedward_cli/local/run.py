@@ -121,7 +121,7 @@ def run_local(
     try:
         if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
             view.say(f"warning: {warning}")
-        job = configure_job(job, view.say, out).check_local()
+        job = configure_job(job, view.say, out).check_local(is_new=not folder.plan.exists())
         job.data_folders()
         with ExitStack() as after, locked(folder):
             clear_false_start(folder, job)

@@ -5,11 +5,14 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from fedward_cli.privacy.guarantee import Guarantee, Scope
 from fedward_node.gateway.accounting import gaussian_cost
 from fedward_node.gateway.disclosure import Allowance
 from fedward_node.gateway.quota import most_updates
 from fedward_operator.api.policy import Exported, Privacy, SitePolicySpec
 from fedward_protocol.plan import GaussianNoise, Plan
+from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
 from fedward_protocol.privacy.loss import Loss, gaussian_loss, held_out_loss, training_loss
 from fedward_protocol.privacy.utility import training_patients
 
@@ -28,6 +31,7 @@ class Account:
         training: The privacy loss of a training patient, given the trainer's noise.
         held_out: The privacy loss of a validation or test patient, given the noise on the scores.
         has_open_network: Whether a network policy lets pods with patient data reach more than the gateway.
+        declares_patients: Whether the data set declares the patient of every case; None if that is not known.
     """
 
     plan: Plan
@@ -39,6 +43,34 @@ class Account:
     training: Loss | None
     held_out: Loss | None
     has_open_network: bool = False
+    declares_patients: bool | None = None
+
+    @property
+    def unit(self) -> str:
+        """What `training` and `held_out` are known to hold for: a "patient", or only a "case"."""
+        return "patient" if self.declares_patients else "case"
+
+    def guarantee_of(self, scope: Scope, loss: Loss) -> Guarantee:
+        """Return the statement that belongs to one of this account's losses."""
+        shared = shared_noise.settings_of(self.plan) if scope is Scope.TRAINING else None
+        return Guarantee(scope, loss, self.unit, shared.colluding_sites if shared else 0)
+
+    @property
+    def guarantees(self) -> list[Guarantee]:
+        """The guarantee for the updates and that for the scores, each only if it is a meaningful one."""
+        found = []
+        if self.training and self.protects_training:
+            found.append(self.guarantee_of(Scope.TRAINING, self.training))
+        elif self.whole_site and self.protects_site:
+            found.append(self.guarantee_of(Scope.SITE, self.whole_site))
+        if self.held_out and self.protects_held_out and self.sends_scores:
+            found.append(self.guarantee_of(Scope.HELD_OUT, self.held_out))
+        return found
+
+    @property
+    def caveats(self) -> list[str]:
+        """The distinct caveats of `guarantees`."""
+        return sorted({each.caveat for each in self.guarantees} - {""})
 
     @property
     def may_bypass_gateway(self) -> bool:
@@ -99,7 +131,11 @@ class Account:
         budget = self.privacy.budget if loss is self.whole_site else self.privacy.patient_budget
         if budget and loss is self.whole_site and budget.delta > loss.delta:
             budget = None  # the gateway enforces it at its own δ, at which the same noise gives a smaller ε
-        return min(loss.of_repeats or math.inf, budget.epsilon if budget else math.inf)
+        limit = budget.epsilon if budget else math.inf
+        is_gaussian = loss is self.held_out or (loss is self.training and self.plan.model.sums_all_patients)
+        if budget and is_gaussian:  # the patients' budget is enforced at its own δ too
+            limit = gaussian_epsilon(gaussian_mu(budget.epsilon, budget.delta), loss.delta)
+        return min(loss.of_repeats or math.inf, limit)
 
 
 def account_of(
@@ -110,6 +146,7 @@ def account_of(
     image: str | None = None,
     patients: int | None = None,
     has_open_network: bool = False,
+    declares_patients: bool | None = None,
 ) -> Account:
     """Compute the privacy protection of a job at one site.
 
@@ -118,6 +155,7 @@ def account_of(
         image: The researcher's trainer image, if the job names one.
         patients: The number of patients in the site's whole data set, if they were counted.
         has_open_network: The site reports a network policy that opens its pods.
+        declares_patients: Whether the data set declares the patient of every case, if that is known.
     """
     allowance = allowance_of(plan, site, policy)
     dataset = policy.dataset(plan.data.dataset) if policy else None
@@ -136,6 +174,7 @@ def account_of(
         training=training,
         held_out=held_out_loss(plan),
         has_open_network=has_open_network,
+        declares_patients=declares_patients,
     )
 
 

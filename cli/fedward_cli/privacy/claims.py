@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from fedward_cli.privacy.account import Account
-from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
+from fedward_cli.privacy.guarantee import Guarantee, Scope
+from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, joined, shown, summed_sites
 from fedward_cli.tasks import commands_of
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.loss import MEANINGFUL_EPSILON, Loss
@@ -20,8 +21,8 @@ def guarantee(account: Account) -> str:
             "This job runs foreign code that may send data past your gateway, so nothing limits what it reveals about "
             "a patient, even images and names."
         )
-    bounded = _joined([f"what {each}" for each in _bounded(account)])
-    unbounded = f"nothing limits what {_joined(list(_unbounded(account)))} reveal"
+    bounded = joined([f"what {each}" for each in _bounded(account)])
+    unbounded = f"nothing limits what {joined(list(_unbounded(account)))} reveal"
     if account.is_foreign:
         link = f"; your gateway limits {bounded}, but" if bounded else ", so"
         return f"This job runs foreign code{link} {unbounded} about a patient, even images and names."
@@ -32,20 +33,13 @@ def guarantee(account: Account) -> str:
 
 
 def _bounded(account: Account) -> Iterator[str]:
-    if (loss := account.training) and account.protects_training:
-        shared = shared_noise.settings_of(account.plan)
-        condition = f" if {collusion(shared.colluding_sites)}" if shared else ""
-        yield f"its planned updates reveal about each training patient{condition} ({shown(loss)}; {change_of(loss)})"
-    elif (loss := account.whole_site) and account.protects_site:
-        yield f"its planned updates reveal about your patients ({shown(loss)})"
-    if (loss := account.held_out) and account.protects_held_out and account.sends_scores:
-        is_equal = account.protects_training and _are_alike(loss, account.training)
-        numbers = "the same ε" if is_equal else f"{shown(loss)}; {change_of(loss)}"
-        yield f"its scores reveal about each validation or test patient ({numbers})"
-
-
-def _are_alike(one: Loss, other: Loss | None) -> bool:
-    return other is not None and (shown(one), change_of(one)) == (shown(other), change_of(other))
+    stated = ""
+    for each in account.guarantees:
+        released = "scores" if each.scope is Scope.HELD_OUT else "planned updates"
+        whom = "your patients" if each.scope is Scope.SITE else each.whom
+        figures = "the same ε" if each.figures == stated else each.figures
+        yield f"its {released} reveal about {whom}{each.condition} ({figures})"
+        stated = each.figures
 
 
 def _unbounded(account: Account) -> Iterator[str]:
@@ -59,7 +53,7 @@ def _unbounded(account: Account) -> Iterator[str]:
         yield "its local layers (through the scores)"
     if account.sends_training_error:
         yield "its training error"
-    yield from ("counts", "timing", "error codes")
+    yield from Guarantee.OUTSIDE
     if account.share in _SHARED:
         yield _SHARED[account.share]
     if account.plan.model.initial:
@@ -76,15 +70,17 @@ def privacy_loss(account: Account) -> list[str]:
         parts.append(f"for {WHOLE_SITE} {_rated(loss, _repeats(loss, budget.epsilon if budget else None))}")
     if loss := account.training:
         details = (change_of(loss), _against_the_hub(account, loss))
-        parts.append(f"for each training patient {_rated(loss, *details)}{_if_foreign(account)}")
+        whom = account.guarantee_of(Scope.TRAINING, loss).whom
+        parts.append(f"for {whom} {_rated(loss, *details)}{_if_foreign(account)}")
     if account.sends_updates and not parts:
         parts.append("not bounded for training patients")
     if (loss := account.held_out) and account.sends_scores:
-        parts.append(f"for each validation or test patient {_rated(loss, change_of(loss))}{_if_foreign(account)}")
+        whom = account.guarantee_of(Scope.HELD_OUT, loss).whom
+        parts.append(f"for {whom} {_rated(loss, change_of(loss))}{_if_foreign(account)}")
     elif account.sends_scores:
         parts.append("not bounded for validation and test patients, whose scores no budget counts")
-    if account.training or (account.held_out and account.sends_scores):
-        parts.append("a patient's ε takes the split into training and held-out patients as known")
+    if loss := account.training or (account.held_out if account.sends_scores else None):
+        parts.append(account.guarantee_of(Scope.TRAINING, loss).neighbours)
     return parts or ["neither updates nor scores leave"]
 
 
@@ -97,8 +93,7 @@ def _against_the_hub(account: Account, loss: Loss) -> str:
     if shared := shared_noise.settings_of(account.plan):
         alone = shared_noise.epsilon_alone(account.plan)
         return f"this holds if {collusion(shared.colluding_sites)}; if all do, ε = {alone:.3g}"
-    budget = account.privacy.patient_budget
-    return _repeats(loss, budget.epsilon if budget else None)
+    return _repeats(loss, account.epsilon_with_repeats(loss) if account.privacy.patient_budget else None)
 
 
 def _repeats(loss: Loss, budget: float | None) -> str:
@@ -128,6 +123,8 @@ def risks(account: Account) -> Iterator[str]:
             f"noise. So can two jobs that differ by {change}. Neither minCases nor a budget prevents this{remedy}."
         )
     yield from _flaws(account)
+    if account.declares_patients is False:
+        yield from account.caveats
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield from _risks_of_updates(account)
     if plan.model.initial:
@@ -151,7 +148,7 @@ def large_epsilons(account: Account) -> Iterator[str]:
         further.append(("if all other sites collude", shared_noise.epsilon_alone(account.plan)))
     large = [f"{epsilon:.3g} {when}" for when, epsilon in further if epsilon and epsilon > MEANINGFUL_EPSILON]
     if large:
-        yield f"ε is {_joined(list(dict.fromkeys(large)))}. Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
+        yield f"ε is {joined(list(dict.fromkeys(large)))}. Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
 
 
 def task_cautions(account: Account) -> list[str]:
@@ -196,7 +193,3 @@ def _risks_of_other_sites(account: Account) -> Iterator[str]:
         )
     if sites == 2:
         yield "Only two sites train, so the other one can compute your updates."
-
-
-def _joined(parts: Sequence[str]) -> str:
-    return f"{', '.join(parts[:-1])} and {parts[-1]}" if len(parts) > 1 else "".join(parts)

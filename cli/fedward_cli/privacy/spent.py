@@ -6,7 +6,8 @@ import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from fedward_cli.privacy.wording import WHOLE_SITE, collusion, flaw_of, shown, summed_sites
+from fedward_cli.privacy.guarantee import Guarantee, Scope
+from fedward_cli.privacy.wording import joined, summed_sites
 from fedward_cli.records import Finding, Network, PrivacyLoss, Result, SiteResult
 from fedward_protocol.privacy.loss import Loss
 
@@ -25,6 +26,13 @@ _MECHANISMS = {
 """The filters that change the values of an update."""
 _NOISY = frozenset({"svt", "gaussianNoise"})
 _COST = "{} can cause a poor score; a run without it shows the cost."
+UNPROTECTED = f"{joined(Guarantee.OUTSIDE).capitalize()} have no noise."
+
+
+def guarantee_of(result: Result, scope: Scope, loss: Loss) -> Guarantee:
+    """Return the statement that belongs to one of a run's privacy losses."""
+    colluding = result.network.colluding_sites if result.network and scope is Scope.TRAINING else 0
+    return Guarantee(scope, loss, result.counted, colluding)
 
 
 def protections(result: Result, filters: Filters) -> Iterator[Finding]:
@@ -32,14 +40,13 @@ def protections(result: Result, filters: Filters) -> Iterator[Finding]:
     network = result.network or Network()
     senders = [site for site in result.sites if site.nbytes_up]
     if loss := _largest(patient_loss(site, network) for site in senders):
-        condition = f", if {collusion(network.colluding_sites)}" if network.colluding_sites else ""
-        claim = _claim(loss, f"each training {result.counted}", condition)
+        claim = guarantee_of(result, Scope.TRAINING, loss).statement
         scores = "" if network.score_loss else " The scores have no such protection."
         earlier = " It does not cover what model.initial has learnt." if network.has_initial_weights else ""
         yield Finding(
             code="PrivateTraining",
             severity="note" if loss.is_meaningful else "warning",
-            message=f"Training added Gaussian noise to clipped gradients. {claim}{earlier}{scores}",
+            message=f"Training added Gaussian noise to clipped gradients. {claim} {UNPROTECTED}{earlier}{scores}",
             remedy=_COST.format("The noise"),
         )
     yield from _of_filters(senders, filters)
@@ -49,7 +56,7 @@ def protections(result: Result, filters: Filters) -> Iterator[Finding]:
         yield Finding(
             code="PrivateScores",
             severity="note" if loss.is_meaningful else "warning",
-            message=f"The scores have Gaussian noise. {_claim(loss, f'each validation or test {result.counted}')}",
+            message=f"The scores have Gaussian noise. {guarantee_of(result, Scope.HELD_OUT, loss).statement}",
         )
 
 
@@ -101,7 +108,7 @@ def _of_filters(senders: Sequence[SiteResult], filters: Filters) -> Iterator[Fin
         # The spent ε of a site without noise in this job is that of other jobs.
         losses = [update_loss(site) if _NOISY.intersection(filters[site.name]) else None for site in sites]
         loss = _largest(losses) if all(losses) else None
-        claim = _claim(loss, WHOLE_SITE) if loss else "That has no ε, and is no guarantee."
+        claim = Guarantee(Scope.SITE, loss).statement if loss else "That has no ε, and is no guarantee."
         yield Finding(
             code="UpdatesFiltered",
             severity="note",
@@ -125,12 +132,6 @@ def _of_masks(result: Result, network: Network) -> Finding:
 
 def _described(names: Iterable[str]) -> list[str]:
     return [_MECHANISMS[name] for name in dict.fromkeys(names) if name in _MECHANISMS]
-
-
-def _claim(loss: Loss, whom: str, condition: str = "") -> str:
-    if flaw := flaw_of(loss):
-        return f"That is no guarantee: {flaw}."
-    return f"That gives {whom} differential privacy with {shown(loss)}{condition}."
 
 
 def _largest(losses: Iterable[Loss | None]) -> Loss | None:

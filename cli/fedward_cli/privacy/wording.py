@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from fedward_protocol.privacy.loss import DEFAULT_DELTA, MEANINGFUL_DELTA, MEANINGFUL_EPSILON, Loss
 
 WHOLE_SITE = "the whole data set"
@@ -45,3 +47,8 @@ def collusion(sites: int) -> str:
 def summed_sites(quorum: int, sites: int) -> str:
     """Return a phrase for the fewest sites whose masked updates the hub can sum and read, such as "all 4 sites"."""
     return f"all {sites} sites" if quorum >= sites else f"as few as {quorum} of the {sites} sites"
+
+
+def joined(parts: Sequence[str]) -> str:
+    """Join phrases as in "a, b and c"."""
+    return f"{', '.join(parts[:-1])} and {parts[-1]}" if len(parts) > 1 else "".join(parts)

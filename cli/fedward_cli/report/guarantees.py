@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedward_cli.privacy.spent import patient_loss, score_loss, update_loss
-from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
+from fedward_cli.privacy.guarantee import Scope
+from fedward_cli.privacy.spent import UNPROTECTED, guarantee_of, patient_loss, score_loss, update_loss
+from fedward_cli.privacy.wording import summed_sites
 from fedward_cli.records import Network, Result, SiteResult
 
 
@@ -13,14 +14,10 @@ def guarantee(site: SiteResult, result: Result) -> str:
     """Return the formal privacy guarantee of a site's updates."""
     if not site.nbytes_up:
         return "No update left this hospital."
-    of_patient, of_updates = patient_loss(site, result.network or Network()), update_loss(site)
-    if of_patient and of_patient.is_meaningful:
-        whom = f"each training {result.counted}"
-        return f"Differential privacy of {whom}, {shown(of_patient)} ({change_of(of_patient)})."
-    if of_updates and of_updates.is_meaningful:
-        return f"Differential privacy of {WHOLE_SITE}, {shown(of_updates)}."
-    loss = of_patient or of_updates
-    return f"None: {flaw_of(loss)}." if loss else "None."
+    losses = {Scope.TRAINING: patient_loss(site, result.network or Network()), Scope.SITE: update_loss(site)}
+    found = [guarantee_of(result, scope, loss) for scope, loss in losses.items() if loss]
+    meaningful = [each for each in found if each.loss.is_meaningful]
+    return (meaningful or found)[0].label if found else "None."
 
 
 def notes(result: Result) -> Iterator[str]:
@@ -35,9 +32,10 @@ def notes(result: Result) -> Iterator[str]:
             "The job has its own code or image. A hospital cannot check that such code limits the part of each "
             "patient, so no ε for a single patient is guaranteed."
         )
-    elif network.patient_privacy:
-        colluding = f", if {collusion(network.colluding_sites)}" if network.colluding_sites else ""
-        yield f"A training patient's ε is that of this job's planned rounds{colluding}."
+    elif loss := next(filter(None, (patient_loss(site, network) for site in result.sites)), None):
+        training = guarantee_of(result, Scope.TRAINING, loss)
+        yield f"A training {training.unit}'s ε is that of this job's planned rounds{training.condition}."
+        yield f"{training.neighbours}. {training.caveat}".strip()
     if network.has_initial_weights:
         yield (
             "The job started from supplied weights. Nothing in this job protects the patients on whom those weights "
@@ -46,10 +44,8 @@ def notes(result: Result) -> Iterator[str]:
     yield "Without differential privacy, updates and weights can reveal which patients took part, and more."
     scores = score_loss(result)
     if scores and scores.is_meaningful:
-        yield f"The scores have noise: for each validation or test patient {shown(scores)} ({change_of(scores)})."
+        held_out = guarantee_of(result, Scope.HELD_OUT, scores)
+        yield f"The scores have noise: for {held_out.whom} {held_out.figures}."
     else:
         yield "The scores have no privacy guarantee, so they can reveal facts about single patients."
-    yield (
-        "Numbers of cases were sent without noise, and have no privacy guarantee. The same holds for any statistics "
-        "of the hospitals' data from which the job's settings were chosen."
-    )
+    yield f"{UNPROTECTED} They are outside any privacy guarantee."

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.privacy.loss import Loss, loss_of_updates
 from fedward_protocol.privacy.score_noise import NoisyScores
 
@@ -28,6 +29,7 @@ class Protection:
         colluding: The number of sites that may collude with the hub if each site adds only a share of the noise.
         exact_scores: The number of sets of scores that left without noise.
         noise: The privacy guarantee of the scores that left with noise.
+        unit: What the ε holds for: a "patient", or a "case" if the trainer reported that no patients are declared.
     """
 
     terms: Facts = field(default_factory=dict)
@@ -38,6 +40,15 @@ class Protection:
     colluding: int = 0
     exact_scores: int = 0
     noise: NoisyScores | None = None
+    unit: str = "patient"
+
+    def add_terms(self, facts: Facts) -> None:
+        """Note the terms in the record of a connection. A later declaration does not cover what was sent before it."""
+        self.terms = facts.get("terms") or self.terms
+        if Trait.PATIENTS_UNDECLARED in facts.get("traits", ()):
+            self.unit = "case"
+        elif "terms" in facts and not (self.reported or self.noise):
+            self.unit = "patient"
 
     def add_update(self, facts: Facts) -> None:
         self.filtered.append((facts.get("epsilon") or 0, facts.get("delta") or 0))
@@ -63,12 +74,12 @@ class Protection:
     def rows(self) -> Iterator[tuple[str, str]]:
         if self.filtered:
             yield "Updates", "; ".join(self._updates())
-            yield "Training patients", "; ".join(self._training()) or "no guarantee"
+            yield f"Training {self.unit}s", "; ".join(self._training()) or "no guarantee"
         if self.exact_scores:
             yield "Held-out patients", "no guarantee: scores left without noise"
         elif self.noise:
             loss = Loss(self.noise.epsilon, self.noise.delta, self.noise.epsilon_of_change)
-            yield "Held-out patients", _rated(loss, f"; {change_of(loss)}")
+            yield f"Held-out {self.unit}s", _rated(loss, f"; {change_of(loss)}")
         if initial := self.terms.get("initial"):
             yield "First weights", f"supplied ({initial[:12]}); what they reveal of patients is not limited"
 

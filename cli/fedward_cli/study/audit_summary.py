@@ -58,6 +58,8 @@ class Period:
     scores_without_noise: int = 0
     has_unbounded_updates: bool = False
     """Whether an update without patient-level differential privacy was sent, which voids the ε of the patients."""
+    unit: str = "patient"
+    """What that ε holds for: only a "case", once a job has run without declared patients."""
 
     @property
     def privacy_loss(self) -> str:
@@ -66,7 +68,7 @@ class Period:
         if self.spent_epsilon_of_patients and self.has_unbounded_updates:
             parts.append("per patient no guarantee, because of earlier updates without one")
         elif self.spent_epsilon_of_patients:
-            parts.append(f"per patient {_rated(self.spent_epsilon_of_patients, self.spent_delta_of_patients)}")
+            parts.append(f"per {self.unit} {_rated(self.spent_epsilon_of_patients, self.spent_delta_of_patients)}")
         return "; ".join(parts) or ("no guarantee" if self.updates else "")
 
 
@@ -97,6 +99,7 @@ class Summary:
         self._periods: dict[tuple[str, str, str], Period] = {}
         self._updates: set[tuple[str, int, str]] = set()
         self._unbounded: set[str] = set()
+        self._undeclared: set[str] = set()
         self._deltas: dict[str, dict[str, float]] = {}
         """The patient-level δ that has been spent, by data set and job."""
         for record in records:
@@ -127,7 +130,7 @@ class Summary:
             return
         job = self._jobs.setdefault(_uid(facts), Job(facts["job"], facts.get("dataset", "")))
         job.statement = facts.get("study") or job.statement
-        job.protection.terms = facts.get("terms") or job.protection.terms
+        job.protection.add_terms(facts)
         job.has_cohort |= event == "cohort"
         # Earlier releases have the approval only in the records of the job's trainer.
         if facts.get("approved_by") and job.approver is None:
@@ -161,8 +164,12 @@ class Summary:
         if event == "update" or "reported_spent_epsilon" in facts:
             period.spent_epsilon_of_patients = facts.get("reported_spent_epsilon") or None
             datasets = {period.dataset, *protection.terms.get("same_patients", ())}
+            if protection.unit == "case":
+                self._undeclared.add(period.dataset)
+            period.unit = "case" if datasets & self._undeclared else "patient"
             period.has_unbounded_updates = bool(datasets & self._unbounded)
-            period.spent_delta_of_patients = sum(sum(self._deltas.get(each, {}).values()) for each in datasets) or None
+            added = sum(sum(self._deltas.get(each, {}).values()) for each in datasets)  # as before release 0.7
+            period.spent_delta_of_patients = facts.get("reported_spent_delta") or added or None
         if any(facts.get(name) for name in ("metrics", "histograms", "noisy", "label_check")):
             protection.add_scores(facts)
             period.scores += 1

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 
 from fedward_cli.privacy.account import Account
 from fedward_cli.study.subject import Subject
+from fedward_protocol.datasets.traits import DECLARE_PATIENTS
+from fedward_protocol.privacy.composition import JobLoss, compose, excess, planned_loss, with_planned
 from fedward_protocol.privacy.loss import MEANINGFUL_DELTA, MEANINGFUL_EPSILON
 
 
@@ -17,7 +19,7 @@ def total(subject: Subject) -> str:
         return "What other jobs on this data set reveal adds to this. Their total ε is not known to this page."
     if math.isinf(spent.patients) and not spent.updates:
         return "Jobs have already sent updates of this data set without noise, so their total ε has no limit."
-    amount = f"{spent.updates:.3g} through filters" if math.isinf(spent.patients) else f"{spent.patients:.3g}"
+    amount = f"{spent.updates:.3g} through filters" if math.isinf(spent.patients) else f"{_spent(subject):.3g}"
     return f"So far, the jobs on this data set add up to ε = {amount}. Scores sent without noise reveal more than that."
 
 
@@ -30,10 +32,26 @@ def remaining(subject: Subject) -> Iterator[str]:
         yield _left("your budget", privacy.budget.epsilon, spent.updates if spent else 0, is_known=spent is not None)
     if privacy.patient_budget:
         limit = privacy.patient_budget.epsilon
-        yield _left("your patients' budget", limit, spent.patients if spent else 0, is_known=spent is not None)
+        yield _left("your patients' budget", limit, _spent(subject), is_known=spent is not None)
     others = subject.policy.same_patients(subject.plan.data.dataset)
     if others and (privacy.budget or privacy.patient_budget):
         yield f"jobs on {', '.join(others)} spend the same budget"
+
+
+def _spent(subject: Subject) -> float:
+    """Return the ε that jobs have cost a patient so far, as the budget counts it; 0 if that is not known."""
+    stated = subject.spent.patients if subject.spent else 0
+    if subject.job_losses is None or subject.policy is None or math.isinf(stated):
+        return stated
+    return compose(subject.job_losses.spent.values(), subject.policy.privacy.patient_budget)[0]
+
+
+def _with_this_job(subject: Subject, account: Account) -> list[JobLoss]:
+    """Return the losses of all jobs on the data set once this job and the other unfinished ones have ended."""
+    own = planned_loss(subject.plan, subject.site, account.training.epsilon if account.training else None) or JobLoss()
+    if (known := subject.job_losses) is None:
+        return [JobLoss(_spent(subject), gaussian=None), own]
+    return with_planned(known.spent, {**known.reserved, subject.plan.job.uid: own})
 
 
 def _left(name: str, limit: float, spent: float | None, *, is_known: bool) -> str:
@@ -50,11 +68,10 @@ def unlimited_sums(subject: Subject, account: Account) -> Iterator[str]:
             "Your policy limits the ε of each job (maxEpsilon), but not their sum, so repeated jobs can average the "
             "noise away. Set privacy.patientBudget."
         )
-    own = max((each.epsilon or 0 for each in (account.training, account.held_out) if each), default=0)
-    earlier = subject.spent.patients if subject.spent else 0
-    if 0 < earlier < math.inf and earlier + own > MEANINGFUL_EPSILON:
+    reached, _ = compose(_with_this_job(subject, account), account.privacy.patient_budget)
+    if 0 < _spent(subject) < math.inf and reached > MEANINGFUL_EPSILON:
         yield (
-            f"With this job, the total ε of the data set can reach {earlier + own:.3g}. "
+            f"With this job, the total ε of the data set can reach {reached:.3g}. "
             f"Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
         )
 
@@ -71,13 +88,18 @@ def problems(subject: Subject, account: Account) -> Iterator[str]:
             yield "Your budget lets no update leave, because this job or an earlier one has no guarantee."
         elif (account.whole_site.epsilon or 0) + earlier > privacy.budget.epsilon:
             yield "Your budget may be spent before the last round; your site then stops."
+    yield from _problems_for_patients(subject, account)
+
+
+def _problems_for_patients(subject: Subject, account: Account) -> Iterator[str]:
+    privacy = account.privacy
     losses = [each for each in (account.training, account.held_out) if each]
     if privacy.patient_budget and losses:
-        earlier = spent.patients if spent else 0
-        limit = privacy.patient_budget
-        if math.isinf(earlier):
+        if account.declares_patients is False and not subject.objection:
+            yield f"Your budget for patients refuses new jobs until patients are declared: {DECLARE_PATIENTS}."
+        if math.isinf(_spent(subject)):
             yield "Your budget for patients stops updates and noisy scores, because an earlier job had no guarantee."
-        elif any((each.epsilon or 0) + earlier > limit.epsilon or each.delta > limit.delta for each in losses):
-            yield "Your budget for patients will be spent before the end; your site then stops, or sends no scores."
+        elif problem := excess(_with_this_job(subject, account), privacy.patient_budget):
+            yield f"This job cannot finish within your budget for patients: {problem}."
         elif any(each.epsilon is None for each in losses):
-            yield "Your budget for patients may be spent before the last round; your site then stops."
+            yield "This job may not fit your budget for patients; your site then refuses or stops it."

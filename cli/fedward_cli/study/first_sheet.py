@@ -119,7 +119,8 @@ def _worst_case(account: Account) -> Iterator[str]:
         if any((loss.of_change or math.inf) > _EPSILON_OF_99_PERCENT for loss in losses):
             yield "Despite added noise, a recipient could become nearly certain of one patient's diagnosis."
         else:
-            yield 'A recipient could make a better guess at one patient\'s diagnosis, within the limit under "Noise".'
+            yield f"A recipient could make a better guess at one {account.unit}'s diagnosis,"
+            yield 'within the limit under "Noise".'
     if account.sends_updates or account.sends_scores:
         yield "This takes a deliberate attempt."
         yield "To put a name to it, they need other knowledge, such as that patient's scan."
@@ -142,10 +143,7 @@ def _has_exposed_scores(account: Account) -> bool:
 
 def _protections(account: Account) -> list[Loss]:
     """Return the privacy losses of the updates and of the scores, each only if it is a meaningful guarantee."""
-    of_site = account.whole_site if account.protects_site else None
-    of_updates = account.training if account.protects_training else of_site
-    of_scores = account.held_out if account.protects_held_out and account.sends_scores else None
-    return [loss for loss in (of_updates, of_scores) if loss is not None]
+    return [each.loss for each in account.guarantees]
 
 
 def _undoing(account: Account) -> Iterator[str]:
@@ -183,9 +181,9 @@ def _noise(account: Account) -> Iterator[str]:
     covered += ["scores"] if account.sends_scores and not _has_exposed_scores(account) else []
     yield f"Random noise limits what the {' and '.join(covered)} reveal. Nothing else has noise."
     yield f"For this job alone, the limit is ε (epsilon) = {epsilon:.3g}; smaller is safer."
-    yield f"Somebody who is 50 % sure that a patient took part can become {certainty(epsilon)} sure."
-    yield f"Between two diagnoses, they can go from 50 % to {certainty(of_change)}."
-    yield "This holds even if they know the data of all other patients."
+    yield f"Somebody who is 50 % sure of one {account.unit}'s diagnosis, or that it was this {account.unit} and not"
+    yield f"another, can become {certainty(of_change)} sure, even if they know all other data."
+    yield from account.caveats
     yield f"The limit can fail with a chance (δ) of about 1 in {1 / max(loss.delta for loss in losses):,.0f}."
     yield from _repeated_rounds(account, epsilon)
     if account.protects_training and shared_noise.settings_of(account.plan):

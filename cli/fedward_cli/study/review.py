@@ -77,6 +77,7 @@ def review(subject: Subject) -> Review:
         image=subject.image,
         patients=patients,
         has_open_network=bool(subject.open_network),
+        declares_patients=subject.inspected.declares_patients if subject.inspected else None,
     )
     lists = {"Other sites": [site for site in plan.sites if site != subject.site]}
     facts = {
@@ -165,6 +166,8 @@ def _data(subject: Subject) -> str:
     text = f'your data set "{plan.data.dataset}"'
     if inspected is not None and inspected.complete is not None:
         patients = f" of {inspected.patients} patients" if inspected.patients is not None else ""
+        if inspected.declares_patients is False:
+            patients = " without declared patients"
         is_files = subject.policy and (dataset := subject.policy.dataset(inspected.name)) and dataset.format == "files"
         text += f": {inspected.complete} {'files' if is_files else 'usable cases'}{patients}"
         text += f" on {inspected.inspected_at[:10]}" if inspected.inspected_at else ""

@@ -25,7 +25,7 @@ from fedward_operator import conditions, reasons
 from fedward_operator.api.job import ModelSource, Resources, SiteJobSpec
 from fedward_operator.api.policy import InspectedDataset, SitePolicySpec
 from fedward_operator.site import isolation
-from fedward_operator.site.admission import approval_digest, violates_privacy
+from fedward_operator.site.admission import approval_digest
 from fedward_operator.site.terms import find_refusal
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Plan, explain_unreadable
@@ -48,6 +48,7 @@ class Subject:
         open_network: A text on the NetworkPolicies that weaken the isolation of the site's pods, whether or not the
             hospital has accepted them yet.
         is_network_unknown: The job is at a hospital whose report on its network policies is missing.
+        job_losses: What jobs have spent and reserved of the patients' budget, if there is one and that is known.
     """
 
     plan: Plan
@@ -65,6 +66,7 @@ class Subject:
     parameters: int | None = None
     open_network: str | None = None
     is_network_unknown: bool = False
+    job_losses: gateway.JobLosses | None = None
 
 
 def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
@@ -98,6 +100,7 @@ def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
         approved_before=tuple(_approved_before(found, run)),
         open_network=isolated["message"] if isolated and isolated["status"] == "False" else None,
         is_network_unknown=isolated is None,
+        job_losses=_read_job_losses(namespace, spec.dataset, policy),
     )
 
 
@@ -120,33 +123,48 @@ def of_file(file: Path) -> list[Subject]:
         )
     plan = job.plan()
     sites = [site for site in plan.sites if site in job.policies] or plan.training_sites[:1]
-    subjects = [_of_job_file(job, plan, site) for site in sites]
-    counted = _counted(job, plan)
-    return [_measured(replace(each, inspected=counted.get(each.site))) for each in subjects]
+    job = _surveyed(job, plan)
+    return [_measured(_of_job_file(job, plan, site)) for site in sites]
 
 
-def _counted(job: JobFile, plan: Plan) -> dict[str, InspectedDataset]:
-    """Return each site's numbers of usable cases and patients, or an empty dict if they are not known.
-
-    If the data on this machine were not read yet, they are read now, but only for a job that trains a built-in task
-    with differential privacy.
-    """
-    found = job.site_data
-    if found is None and job.policies and can_be_estimated(plan):
+def _surveyed(job: JobFile, plan: Plan) -> JobFile:
+    """Read the data on this machine, if that is still due and the job trains a built-in task with noise."""
+    if job.site_data is None and job.policies and can_be_estimated(plan):
         with suppress(InputError):
-            found = survey_sites(job, lambda _: None)
-    return {
-        site: InspectedDataset(name=plan.data.dataset, basis="0" * 32, complete=cases, patients=patients)
-        for site, (cases, patients) in (found.usable if found else {}).items()
-    }
+            return replace(job, site_data=survey_sites(job, lambda _: None))
+    return job
+
+
+def _counted(job: JobFile, plan: Plan, site: str) -> InspectedDataset | None:
+    """Return a site's numbers of usable cases and patients, or None if they are not known."""
+    found = job.site_data
+    if found is None or site not in found.usable:
+        return None
+    cases, patients = found.usable[site]
+    return InspectedDataset(
+        name=plan.data.dataset,
+        basis="0" * 32,
+        complete=cases,
+        patients=patients,
+        declares_patients=found.declares_patients.get(site),
+    )
 
 
 def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
     spec = job.job.spec
     policy = job.policies[site].spec if site in job.policies else None
-    objections = [each.message for each in violates_privacy(plan, policy.privacy, site)] if policy else []
+    objections = job.objections(plan, site) if policy else []
     state = "a draft that has not been submitted"
-    return Subject(plan, site, policy, spec.image, spec.resources, state, objection="; ".join(objections) or None)
+    return Subject(
+        plan,
+        site,
+        policy,
+        spec.image,
+        spec.resources,
+        state,
+        objection="; ".join(objections) or None,
+        inspected=_counted(job, plan, site),
+    )
 
 
 def _measured(subject: Subject) -> Subject:
@@ -204,6 +222,15 @@ def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> 
         return None
     try:
         return gateway.spent(namespace, dataset, policy.privacy.budget, policy.same_patients(dataset))
+    except ClusterError:
+        return None
+
+
+def _read_job_losses(namespace: str, dataset: str, policy: SitePolicySpec | None) -> gateway.JobLosses | None:
+    if policy is None or policy.privacy.patient_budget is None:
+        return None
+    try:
+        return gateway.job_losses(namespace, dataset, policy.same_patients(dataset))
     except ClusterError:
         return None
 

@@ -223,6 +223,7 @@ class Folder:
         columns: the names of the tables' columns by their use, for `data check` to show.
         unused: the files that are not read, each with the reason.
         may_lack_channels: the data set is read for a job that accepts cases with missing channels.
+        has_distinct_patients: the site declares that cases belong to different patients, unless a source joins them.
     """
 
     format: str
@@ -252,6 +253,7 @@ class Folder:
     unused: Mapping[Path, Unused] = field(default_factory=dict)
     case_tables: tuple[Path, ...] = ()
     may_lack_channels: bool = False
+    has_distinct_patients: bool = False
 
     @property
     def skips_slices(self) -> bool:

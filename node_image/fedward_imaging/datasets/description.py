@@ -21,6 +21,7 @@ from fedward_imaging.datasets.description_fields import (
     Ending,
     Expression,
     FieldError,
+    Flag,
     LabelNames,
     LabelValues,
     Level,
@@ -67,6 +68,7 @@ class Description:
         class_order: nnU-Net's `regions_class_order`.
         ending: nnU-Net's `file_ending`.
         patients: the patient's name for each case's name.
+        has_distinct_patients: no patient has two cases.
         set_aside: the names of the cases that no job uses.
         fold: the cross-validation fold that is held out.
         targets: the columns of the table of labels that jobs may use, and whose classes may be shared.
@@ -97,6 +99,7 @@ class Description:
     missing_is_empty: Annotated[bool, switch("empty", "unusable"), Field(alias="missingMasks")] = False
     patients: Annotated[Patients, Field(alias="patients")] = field(default_factory=dict)
     patient_pattern: Annotated[Expression | None, Field(alias="patientPattern")] = None
+    has_distinct_patients: Annotated[Flag, Field(alias="oneCasePerPatient")] = field(default=False, kw_only=True)
     fold: Annotated[Number | None, Field(alias="validationFold")] = None
     set_aside: Annotated[Names, Field(alias="setAside")] = field(default=(), kw_only=True)
     targets: Annotated[Targets, Field(alias="targets")] = ()

@@ -9,7 +9,16 @@ import re
 from collections.abc import Callable, Collection
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, StrictStr, ValidationError, WrapValidator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    PlainValidator,
+    StrictBool,
+    StrictStr,
+    ValidationError,
+    WrapValidator,
+)
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.legend.declared import read_declared
@@ -231,6 +240,7 @@ Numbers = Annotated[tuple[Number, ...], BeforeValidator(_as_list)]
 Names = Annotated[tuple[Annotated[str, PlainValidator(_name)], ...], BeforeValidator(_as_list)]
 NamesByLabel = Annotated[dict[str, Names], BeforeValidator(_by_label)]
 LabelNames = Annotated[tuple[StrictStr, ...], _expecting("a list of label names")]
+Flag = Annotated[StrictBool, _expecting("true or false")]
 Column = Annotated[_Text, _expecting("the name of a column")]
 Channel = Annotated[_Text, AfterValidator(plain_channel), _expecting('the name of a channel, such as "t2w"')]
 Channels = Annotated[dict[int, str], PlainValidator(_channels)]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from fedward_imaging.datasets.dataset import Listed
-from fedward_imaging.datasets.splits.patients import patient_sources
+from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan import Data
 
@@ -19,7 +19,7 @@ def traits_of(cases: Sequence[Listed[Any]], data: Data) -> tuple[str, ...]:
     """
     folders = {case.folder.root: case.folder for case in cases}.values()
     applies = {
-        Trait.PATIENTS_UNDECLARED: any(not patient_sources(folder, data) for folder in folders),
+        Trait.PATIENTS_UNDECLARED: not all(has_declared_patient(each.case, each.folder, data) for each in cases),
         Trait.SLICES_UNDRAWN: any(folder.skips_slices for folder in folders),
     }
     return tuple(trait.value for trait in applies if applies[trait])

@@ -25,6 +25,7 @@ from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
 from fedward_imaging.survey.classes import (
@@ -86,6 +87,7 @@ class Survey:
         brightness: the mean brightness pattern of the pictures, which stays at the site too.
         set_aside: the number of cases that "setAside" in dataset.json excludes from all jobs.
         declared_tests: the number of usable cases that the data set holds out for testing.
+        declares_patients: whether the patient of every used case is declared.
     """
 
     inspection: Inspection
@@ -100,6 +102,7 @@ class Survey:
     brightness: tuple[float, ...] = ()
     set_aside: int = 0
     declared_tests: int = 0
+    declares_patients: bool = False
 
 
 def survey(
@@ -207,6 +210,7 @@ def survey(
         opted_out=len(dataset.opt_outs.excluded) if dataset.opt_outs.verdicts else None,
         brightness=mean_pattern([pattern for _, _, (_, pattern) in used]),
         set_aside=len(dataset.set_aside),
+        declares_patients=all(has_declared_patient(case, folder, data) for case, _ in placed),
         declared_tests=sum(each.is_usable and each.case.name in tests for each in checked.read),
     )
 

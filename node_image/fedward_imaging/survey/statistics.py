@@ -72,6 +72,8 @@ def summarise(
     declares_overlap = share_values(folder.labels)
     # Separate masks could overlap, but often do not.
     masks_overlap = not declares_overlap and any(case.measurement.overlapping for case in cases)
+    named = [label for label in labels if _may_be_named(folder, label.name, cases, min_holders)]
+    could_overlap = len(labels) > 1 and not declares_overlap and (masks_overlap or _has_separate_masks(folder))
     if masks_overlap and not folder.declares_order:
         # The largest comes first, so that an organ does not cover its tumour.
         totals = np.sum([case.measurement.voxels for case in cases], axis=0)
@@ -87,11 +89,18 @@ def summarise(
         nonzero_fraction=round(float(np.median([case.measurement.nonzero_fraction for case in cases])), 2),
         channels=tuple(measured),
         incomplete_channels=tuple(incomplete),
-        labels=tuple(label for label in labels if _may_be_named(folder, label.name, cases, min_holders)),
+        labels=tuple(label for label in labels if label in named),
         overlapping=declares_overlap or masks_overlap,
         sided_axes=_sided_axes(cases, min_cases),
         targets=tuple(targets),
+        layers=tuple(label.value for label in named) if could_overlap else (),
     )
+
+
+def _has_separate_masks(folder: Folder) -> bool:
+    """Return whether the kind of files lets labels overlap: a mask for each label, or 3D Slicer's segments."""
+    has_segments = any(path.name.lower().endswith(".seg.nrrd") for case in folder.cases for path in case.files)
+    return folder.overlapping or has_segments or any(case.masks for case in folder.cases)
 
 
 def percentile(rows: Sequence[Sequence[float]], percent: float) -> tuple[float, ...]:

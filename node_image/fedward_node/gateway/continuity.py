@@ -112,7 +112,7 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
             if update not in known:
                 known.add(update)
                 loss = (facts.get("reported_epsilon") or 0.0, facts.get("reported_delta") or 0.0)
-                missing.append(SentUpdate(facts["dataset"], *update, _cost_of(facts), loss))
+                missing.append(SentUpdate(facts["dataset"], *update, _cost_of(facts), loss, facts.get("mu_squared")))
         if "scores_epsilon" in facts:
             scores = (facts["plan"], facts.get("split") == "test", facts["model"])
             if scores not in known:

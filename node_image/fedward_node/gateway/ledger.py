@@ -8,17 +8,20 @@ from __future__ import annotations
 import json
 import math
 import sqlite3
+import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
 from fedward_node.gateway.accounting import DEFAULT_DELTA, Cost
 from fedward_node.gateway.migration import copy_ledger
+from fedward_node.gateway.reported_losses import ReportedLoss, loss_of_training
 from fedward_protocol.job_token import Budget, JobToken, PatientBudget
+from fedward_protocol.privacy.composition import JobLoss, compose, excess, with_planned
 from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -66,7 +69,30 @@ CREATE TABLE IF NOT EXISTS scores (
 ) STRICT
 """
 """The table of released noisy scores. `epsilon` and `delta` cover all scores of the plan together."""
+_ROUND_COSTS_SCHEMA = "CREATE TABLE IF NOT EXISTS round_costs (job TEXT PRIMARY KEY, gaussian REAL NOT NULL) STRICT"
+"""The table of the μ² of one update, for the jobs whose updates are known to be plain Gaussian releases."""
+_RESERVATIONS_SCHEMA = """
+CREATE TABLE IF NOT EXISTS reservations (
+    job TEXT PRIMARY KEY,
+    dataset TEXT NOT NULL,
+    attempt INTEGER NOT NULL,
+    expires REAL NOT NULL,
+    epsilon REAL NOT NULL,
+    delta REAL NOT NULL,
+    gaussian REAL
+) STRICT
+"""
+"""The table of what jobs plan to spend in all. `expires` is when the job's token does, or 0 once the job has ended."""
 _NOTES_SCHEMA = "CREATE TABLE IF NOT EXISTS notes (name TEXT PRIMARY KEY, value TEXT NOT NULL) STRICT"
+_SCHEMAS = (
+    _SCHEMA,
+    _REPORTED_SCHEMA,
+    _ANSWERS_SCHEMA,
+    _SCORES_SCHEMA,
+    _ROUND_COSTS_SCHEMA,
+    _RESERVATIONS_SCHEMA,
+    _NOTES_SCHEMA,
+)
 _LOCK_TIMEOUT_S = 30.0
 
 
@@ -86,7 +112,7 @@ class Note(StrEnum):
 class SentUpdate:
     """An update that has left the site, as the audit log records it.
 
-    `loss` is the (ε, δ) for one patient that the trainer reported with it.
+    `loss` is the (ε, δ) for one patient that the trainer reported with it. `round_cost` is as in `charge_update`.
     """
 
     dataset: str
@@ -96,6 +122,7 @@ class SentUpdate:
     released: str
     cost: Cost | None
     loss: tuple[float, float]
+    round_cost: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +175,7 @@ class Ledger:
                 raise RefusedError(Reason.FILTER_FAILED, detail)
             if version == 1:
                 connection.execute("ALTER TABLE release RENAME TO release_1")
-            for schema in (_SCHEMA, _REPORTED_SCHEMA, _ANSWERS_SCHEMA, _SCORES_SCHEMA, _NOTES_SCHEMA):
+            for schema in _SCHEMAS:
                 connection.execute(schema)
             if version == 1:
                 copy_ledger(connection)
@@ -196,6 +223,37 @@ class Ledger:
         with self._transaction() as connection:
             return _charge_reported(connection, _Group(dataset), update, epsilon, delta, budget)
 
+    def reserve(self, token: JobToken, planned: JobLoss, round_cost: float | None = None) -> None:
+        """Set aside what a job plans to spend of the patients' budget, until the job ends or its token expires.
+
+        A job that holds a reservation keeps it. So that running jobs go on, one that began to send without any, under
+        an earlier release or before the data set had a budget, is not refused here either.
+
+        Args:
+            planned: the loss of the whole job, including what it has spent already.
+            round_cost: as in `charge_update`.
+
+        Raises:
+            RefusedError: BUDGET_SPENT if the job cannot finish beside what other jobs have spent and reserved.
+        """
+        group, job = _Group.of(token), token.job.uid
+        with self._transaction() as connection:
+            _insert_round_cost(connection, job, round_cost)
+            problem = _budget_problem(connection, group, token.patient_budget, job, planned)
+            if problem is None:
+                row = (job, token.dataset, token.attempt, token.expires.timestamp(), *astuple(planned))
+                connection.execute("INSERT OR REPLACE INTO reservations VALUES (?, ?, ?, ?, ?, ?, ?)", row)
+                return
+            earlier = connection.execute("SELECT expires FROM reservations WHERE job = ?", (job,)).fetchone()
+            is_running = earlier[0] > time.time() if earlier else job in _job_losses(connection, group)
+            if not is_running:
+                raise RefusedError(Reason.BUDGET_SPENT, f"the job cannot finish: {problem}")
+
+    def end_reservation(self, job: str, attempt: int) -> None:
+        """Free what the job with the uid `job` has reserved and not spent, unless a later attempt has reserved it."""
+        with self._transaction() as connection:
+            connection.execute("UPDATE reservations SET expires = 0 WHERE job = ? AND attempt <= ?", (job, attempt))
+
     def charge_update(
         self,
         token: JobToken,
@@ -204,6 +262,7 @@ class Ledger:
         released: str,
         cost: Cost | None,
         loss: tuple[float, float],
+        round_cost: float | None = None,
     ) -> tuple[float | None, float]:
         """Record an update's privacy loss before it leaves the site, and check it against the data set's two budgets.
 
@@ -216,6 +275,7 @@ class Ledger:
             released: digest of the filtered update.
             cost: the privacy cost of the filtered update; None if no filter gives a guarantee.
             loss: the patients' (ε, δ) that the trainer reports.
+            round_cost: the μ² of each of the job's updates for one patient, if they are plain Gaussian releases.
 
         Returns:
             The data set's total ε from the filters (None if an update had no such ε), and its total ε for one patient.
@@ -223,6 +283,7 @@ class Ledger:
         update = (token.job.uid, round_number, digest)
         release = _release_id(token.job.uid, token.attempt, round_number, digest, released)
         with self._transaction() as connection:
+            _insert_round_cost(connection, token.job.uid, round_cost)
             reported = _charge_reported(connection, _Group.of(token), update, *loss, token.patient_budget)
             return _charge(connection, _Group.of(token), release, cost, token.budget), reported
 
@@ -254,7 +315,7 @@ class Ledger:
                 return recorded.get(model) or None  # empty if only the audit log had them
             row = (token.dataset, token.job.uid, token.plan_digest, is_test, model, noise.epsilon, noise.delta, drawn)
             connection.execute("INSERT INTO scores VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
-            _check_patient_budget(connection, _Group.of(token), token.patient_budget)
+            _check_patient_budget(connection, _Group.of(token), token.patient_budget, token.job.uid)
             return drawn
 
     def charge_sent(self, sent: Iterable[SentUpdate | SentScores]) -> None:
@@ -267,6 +328,7 @@ class Ledger:
                     continue
                 # The log has no digest of the trainer's update, so one that was filtered twice counts as two.
                 _insert_reported(connection, each.dataset, (each.job, each.round, each.released), *each.loss)
+                _insert_round_cost(connection, each.job, each.round_cost)
                 release = _release_id(each.job, each.attempt, each.round, each.released, each.released)
                 _insert_release(connection, each.dataset, release, each.cost)
 
@@ -276,6 +338,7 @@ class Ledger:
         with self._transaction() as connection:
             connection.execute("UPDATE OR IGNORE release SET dataset = ?2 WHERE dataset = ?1", names)
             connection.execute("UPDATE OR IGNORE reported SET dataset = ?2 WHERE dataset = ?1", names)
+            connection.execute("UPDATE reservations SET dataset = ?2 WHERE dataset = ?1", names)
             connection.execute("UPDATE scores SET dataset = ?2 WHERE dataset = ?1", names)
             connection.execute(
                 "INSERT INTO answers SELECT ?2, total, squares FROM answers WHERE dataset = ?1 "
@@ -303,18 +366,31 @@ class Ledger:
         with self._transaction() as connection:
             return _spent(connection, _Group(dataset, same_patients), delta)
 
-    def reported(self, dataset: str, same_patients: Sequence[str] = ()) -> float:
+    def reported(self, dataset: str, same_patients: Sequence[str] = (), budget: PatientBudget | None = None) -> float:
         """Return the ε that all jobs on a data set have cost one patient; 0 if nothing is recorded.
 
         It comes from the noisy scores that were sent, and from the losses that trainers reported for their training.
+        It holds at the δ of `budget`, or else at the sum of the jobs' δ.
         """
-        with self._transaction() as connection:
-            return _reported(connection, _Group(dataset, same_patients))[0]
+        return compose(self.job_losses(dataset, same_patients).values(), budget)[0]
 
     def reported_delta(self, dataset: str) -> float:
         """Return the δ of differential privacy that all jobs on a data set together have cost one patient."""
+        return compose(self.job_losses(dataset).values())[1]
+
+    def patient_loss(self, token: JobToken) -> tuple[float, float]:
+        """Return the (ε, δ) that all jobs have cost one patient of the token's data set, as its budget counts them."""
+        return compose(self.job_losses(token.dataset, token.same_patients).values(), token.patient_budget)
+
+    def job_losses(self, dataset: str, same_patients: Sequence[str] = ()) -> dict[str, JobLoss]:
+        """Return what each job has cost one patient so far, by the job's uid."""
         with self._transaction() as connection:
-            return _reported(connection, _Group(dataset))[1]
+            return _job_losses(connection, _Group(dataset, same_patients))
+
+    def reservations(self, dataset: str, same_patients: Sequence[str] = ()) -> dict[str, JobLoss]:
+        """Return what each unfinished job plans to spend in all, by the job's uid."""
+        with self._transaction() as connection:
+            return _reservations(connection, _Group(dataset, same_patients))
 
     def has_unbounded_updates(self, dataset: str, same_patients: Sequence[str] = ()) -> bool:
         """Return whether any update was sent without a per-patient ε. If so, `reported` may understate the loss."""
@@ -401,6 +477,14 @@ def _insert_reported(
     return insertion.rowcount == 1
 
 
+def _insert_round_cost(connection: sqlite3.Connection, job: str, round_cost: float | None) -> None:
+    if round_cost is not None:
+        connection.execute(
+            "INSERT INTO round_costs VALUES (?1, ?2) ON CONFLICT DO UPDATE SET gaussian = max(gaussian, ?2)",
+            (job, round_cost),
+        )
+
+
 def _charge(
     connection: sqlite3.Connection, group: _Group, release: str, cost: Cost | None, budget: Budget | None
 ) -> float | None:
@@ -428,21 +512,30 @@ def _charge_reported(
     budget: PatientBudget | None,
 ) -> float:
     if _insert_reported(connection, group.dataset, update, epsilon, delta):
-        _check_patient_budget(connection, group, budget)
-    return _reported(connection, group)[0]
+        _check_patient_budget(connection, group, budget, job=update[0])
+    return compose(_job_losses(connection, group).values(), budget)[0]
 
 
-def _check_patient_budget(connection: sqlite3.Connection, group: _Group, budget: PatientBudget | None) -> None:
+def _check_patient_budget(
+    connection: sqlite3.Connection, group: _Group, budget: PatientBudget | None, job: str
+) -> None:
+    if problem := _budget_problem(connection, group, budget, job, JobLoss()):
+        raise RefusedError(Reason.BUDGET_SPENT, problem)
+
+
+def _budget_problem(
+    connection: sqlite3.Connection, group: _Group, budget: PatientBudget | None, job: str, planned: JobLoss
+) -> str | None:
+    """Return why the budget does not cover what was spent, what `job` has `planned`, and other jobs' reservations."""
     if budget is None:
-        return
+        return None
     if _has_unbounded_updates(connection, group):
-        detail = "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
-        raise RefusedError(Reason.BUDGET_SPENT, detail)
-    spent, spent_delta = _reported(connection, group)
-    if spent > budget.epsilon or spent_delta > budget.delta:
-        detail = f"patients' ε would be {spent:.4g} and δ {spent_delta:.4g}, "
-        detail += f"the budget is {budget.epsilon:.4g} and {budget.delta:.4g}"
-        raise RefusedError(Reason.BUDGET_SPENT, detail)
+        return "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
+    reserved = _reservations(connection, group) | {job: planned}
+    problem = excess(with_planned(_job_losses(connection, group), reserved), budget)
+    if problem and len(reserved) > 1:
+        return f"with what unfinished jobs have reserved, {problem}"
+    return problem
 
 
 def _has_unbounded_updates(connection: sqlite3.Connection, group: _Group) -> bool:
@@ -467,49 +560,23 @@ def _spent(connection: sqlite3.Connection, group: _Group, delta: float) -> float
     return min(total.epsilon(delta), concentrated)
 
 
-def _reported(connection: sqlite3.Connection, group: _Group) -> tuple[float, float]:
-    query = "SELECT job, version, epsilon, delta FROM reported WHERE dataset = ? AND epsilon > 0 ORDER BY round"
-    jobs: dict[tuple[str, int], list[_Series]] = {}
-    for job, version, epsilon, delta in _select(connection, query, group):
-        series = jobs.setdefault((job, version), [])
-        if not series or series[-1].is_restarted_by(epsilon):
-            series.append(_Series(first=epsilon))
-        series[-1].add(epsilon, delta)
-    trained: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
-    for (job, _), series in jobs.items():
-        trained[job] += [(each.epsilon, each.delta) for each in series]
-    scored: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
+def _job_losses(connection: sqlite3.Connection, group: _Group) -> dict[str, JobLoss]:
+    reports: defaultdict[str, list[ReportedLoss]] = defaultdict(list)
+    query = "SELECT job, round, version, epsilon, delta FROM reported WHERE dataset = ? AND epsilon > 0 ORDER BY round"
+    for job, *report in _select(connection, query, group):
+        reports[job].append(ReportedLoss(*report))
+    losses: defaultdict[str, JobLoss] = defaultdict(JobLoss)
     query = "SELECT DISTINCT job, plan, epsilon, delta FROM scores WHERE dataset = ?"
     for job, _, epsilon, delta in _select(connection, query, group):
-        scored[job].append((epsilon, delta))
+        losses[job] += JobLoss.of_gaussian(epsilon, delta)
+    round_costs = dict(connection.execute("SELECT job, gaussian FROM round_costs"))
     # In one job a patient trains or is held out, and may have the other part in the next job.
-    losses = []
-    for job in {*trained, *scored}:
-        training, scores = _total(trained[job]), _total(scored[job])
-        losses.append((max(training[0], scores[0]), max(training[1], scores[1])))
-    return _total(losses)
+    for job, own in reports.items():
+        losses[job] = losses[job].at_least(loss_of_training(own, round_costs.get(job)))
+    return dict(losses)
 
 
-def _total(losses: Sequence[tuple[float, float]]) -> tuple[float, float]:
-    return math.fsum(epsilon for epsilon, _ in losses), math.fsum(delta for _, delta in losses)
-
-
-@dataclass(slots=True)
-class _Series:
-    """Successive cumulative (ε, δ) reports of one training program's privacy accountant."""
-
-    first: float
-    epsilon: float = 0.0
-    delta: float = 0.0
-
-    def add(self, epsilon: float, delta: float) -> None:
-        self.epsilon = max(self.epsilon, epsilon)
-        self.delta = max(self.delta, delta)
-
-    def is_restarted_by(self, epsilon: float) -> bool:
-        """Return whether a newly reported `epsilon` shows that the program's accountant has started again from zero.
-
-        That is assumed if it is nearer to the first ε of the series than to the highest. A slight fall is no restart:
-        it occurs when noise is calibrated again for a data set that has grown.
-        """
-        return epsilon < (self.first + self.epsilon) / 2
+def _reservations(connection: sqlite3.Connection, group: _Group) -> dict[str, JobLoss]:
+    query = "SELECT job, expires, epsilon, delta, gaussian FROM reservations WHERE dataset = ?"
+    now = time.time()
+    return {job: JobLoss(*loss) for job, expires, *loss in _select(connection, query, group) if expires > now}

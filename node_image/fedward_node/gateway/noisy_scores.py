@@ -213,7 +213,12 @@ class NoisyReleases:
 
     async def spent_by_patients(self, token: JobToken) -> float:
         """Return the ε that all jobs together have cost one patient of the data set that the job token names."""
-        return await asyncio.to_thread(self._ledger.reported, token.dataset, token.same_patients)
+        epsilon, _ = await self.patient_loss(token)
+        return epsilon
+
+    async def patient_loss(self, token: JobToken) -> tuple[float, float]:
+        """Return the ε of `spent_by_patients` together with its δ."""
+        return await asyncio.to_thread(self._ledger.patient_loss, token)
 
 
 def _within(summary: NoisySummary, allowance: Allowance, plan: Plan, *, is_test: bool) -> NoisySummary:

@@ -177,7 +177,8 @@ class Outgoing:
         if cases is not None and self._noisy is not None:
             model = pb.ModelRef(round=evaluation.round, digest=evaluation.model_digest)
             await self._noisy.add(evaluation, cases, self._token, self._plan, model, patients)
-            spent["reported_spent_epsilon"] = await self._noisy.spent_by_patients(self._token)
+            epsilon, delta = await self._noisy.patient_loss(self._token)
+            spent = {"reported_spent_epsilon": epsilon, "reported_spent_delta": delta}
         elif evaluation.test and self._allowance.subgroups and self._subgroups is not None:
             single = received.summaries.cases
             allowance = replace(self._allowance, min_cases=min_count)

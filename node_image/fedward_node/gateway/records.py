@@ -7,6 +7,7 @@ import json
 import math
 import sys
 from collections.abc import Collection, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -110,8 +111,17 @@ def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[st
     return {"updates": ledger.spent(dataset, delta, same_patients), "patients": patients}
 
 
+def losses_of(state: Path, dataset: str, same_patients: Sequence[str]) -> dict[str, Any]:
+    """Return what each job has "spent" and "reserved" of the budget for a data set's patients, by the job's uid."""
+    ledger = Ledger(state / "ledger.db")
+    return {
+        "spent": {job: asdict(loss) for job, loss in ledger.job_losses(dataset, same_patients).items()},
+        "reserved": {job: asdict(loss) for job, loss in ledger.reservations(dataset, same_patients).items()},
+    }
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Answer the question `patient`, `copies` or `spent` as JSON on standard output, and return the exit code."""
+    """Answer one question as JSON on standard output, and return the exit code."""
     parser = argparse.ArgumentParser(prog="fedward_node.gateway.records", description=__doc__)
     parser.add_argument("state", type=Path, help="the gateway's state folder")
     questions = parser.add_subparsers(dest="question", required=True)
@@ -128,6 +138,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     spent.add_argument("dataset")
     spent.add_argument("same_patients", nargs="*", help="the data sets that share its budgets")
     spent.add_argument("--delta", type=float, default=DEFAULT_DELTA)
+    losses = questions.add_parser("losses", help="what each job has spent and reserved of the patients' budget")
+    losses.add_argument("dataset")
+    losses.add_argument("same_patients", nargs="*", help="the data sets that share its budgets")
     chosen = parser.parse_args(arguments)
     if chosen.question == "patient":
         json.dump(uses_of(chosen.state, chosen.pseudonym), sys.stdout)
@@ -144,6 +157,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             other_jobs=chosen.job,
         )
         json.dump(found, sys.stdout)
+    elif chosen.question == "losses":
+        json.dump(losses_of(chosen.state, chosen.dataset, chosen.same_patients), sys.stdout)
     else:
         json.dump(spent_of(chosen.state, chosen.dataset, chosen.delta, chosen.same_patients), sys.stdout)
     return 0

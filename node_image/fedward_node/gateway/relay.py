@@ -23,12 +23,14 @@ from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.bandwidth import Limiter, window_options
 from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.evaluations import metric_facts as metric_facts  # its released import path
+from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.migration import adopt_expiries
 from fedward_node.gateway.noisy_scores import NoisyReleases
 from fedward_node.gateway.outgoing import Outgoing
 from fedward_node.gateway.quota import Quota
+from fedward_node.gateway.reservations import reserve_budget
 from fedward_node.gateway.subgroups import ExactSubgroups
 from fedward_protocol import job_token, rpc
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -298,7 +300,9 @@ class Session:
         deliver: Deliver | None = None,
         cohorts: Cohorts | None = None,
         noisy: NoisyReleases | None = None,
+        ledger: Ledger | None = None,
     ) -> None:
+        self._ledger = ledger
         self._noisy = noisy
         self._cohorts = cohorts
         self._deliver = deliver
@@ -334,7 +338,11 @@ class Session:
             try:
                 if not plan.is_external(self._token.site):
                     check_training_size(self._token, received.training_cases, self._cohorts)
+                if self._ledger is not None and self._token.patient_budget:
+                    await asyncio.to_thread(reserve_budget, self._ledger, self._token, plan, received)
             except RefusedError as refused:
+                if refused.reason is Reason.STORAGE_FULL:
+                    raise  # the trainer tries again
                 await self._decline(hello, stub, refused)
             call = stub.Attend()
             up = asyncio.create_task(self._relay_up(hello, outgoing, context, call))

@@ -21,6 +21,7 @@ from fedward_node.gateway.audit import JobAudit, OperatorAudit
 from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.delivery import Deliveries
 from fedward_node.gateway.erasure import Retention
+from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.model_store import ModelStore
@@ -48,6 +49,7 @@ _OWN_TEXT = frozenset(
         Reason.HUB_UNREACHABLE,
         Reason.JOB_TOKEN_EXPIRED,
         Reason.BUDGET_SPENT,
+        Reason.PATIENTS_UNDECLARED,
         Reason.TOO_FEW_CASES,
         Reason.SECURE_AGGREGATION_FAILED,
         Reason.AUDIT_FAILED,
@@ -103,6 +105,7 @@ class Gateway:
         self._noisy = NoisyReleases(state, metrics)
         self._spending = Spending(state, metrics)
         self._policies = Policies(state)
+        self._ledger = Ledger(state / "ledger.db")
         self._models = ModelStore(state / "models")
         self._deliveries = Deliveries(self._models, self._aggregators, self._audit, metrics)
         self._transfers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
@@ -170,6 +173,7 @@ class Gateway:
                 self._deliveries.deliver,
                 self._cohorts,
                 self._noisy,
+                self._ledger,
             )
             async with self._aggregators.connect(token, for_session=True) as channel:
                 self._outages.pop(token.job.uid, None)
@@ -180,6 +184,8 @@ class Gateway:
                     raise RefusedError(Reason.JOB_TOKEN_EXPIRED, token.expires.isoformat()) from error
             if session.is_finished:
                 self._submissions.forget(token.job.uid)
+                if token.patient_budget:
+                    await asyncio.to_thread(self._ledger.end_reservation, token.job.uid, token.attempt)
 
     async def fetch_model(self, request: pb.FetchModelRequest, context: FetchContext) -> None:
         """Relay a model to a trainer, which checks its digest."""
@@ -241,6 +247,9 @@ class Gateway:
             event = SiteEvent.verify(signed, self._operator_key)
             if event.event == "retention":
                 await asyncio.to_thread(self._retention.set_days, event.facts["days"])
+            elif event.event == "ended":
+                job, attempt = str(event.facts["job_uid"]), cast("int", event.facts["attempt"])
+                await asyncio.to_thread(self._ledger.end_reservation, job, attempt)
             elif event.event == "policy":
                 await asyncio.to_thread(self._policies.record, event.facts, self._append)
             else:

@@ -50,5 +50,6 @@ class Spending:
             others = budgets.same_patients
             epsilon = self._ledger.spent(dataset, budgets.budget.delta if budgets.budget else DEFAULT_DELTA, others)
             is_unbounded = self._ledger.has_unbounded_updates(dataset, others)
-            self._metrics.show_spent(dataset, epsilon, None if is_unbounded else self._ledger.reported(dataset, others))
+            reported = self._ledger.reported(dataset, others, budgets.patient_budget)
+            self._metrics.show_spent(dataset, epsilon, None if is_unbounded else reported)
             self._metrics.show_budget(budgets)

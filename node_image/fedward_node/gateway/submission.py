@@ -44,6 +44,7 @@ from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Encoding, Exclude, Filter, Plan
 from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy.composition import round_cost
 from fedward_protocol.profiles import SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import (
@@ -293,9 +294,20 @@ class Submissions:
         The submission's header is also changed to describe the filtered update, `release`, instead of the trainer's.
         """
         token, header, loss = submission.token, submission.header, submission.loss
+        gaussian = round_cost(submission.plan)
         spent, reported = await asyncio.to_thread(
-            self._ledger.charge_update, token, header.round, header.digest.hex(), release.digest, release.cost, loss
+            self._ledger.charge_update,
+            token,
+            header.round,
+            header.digest.hex(),
+            release.digest,
+            release.cost,
+            loss,
+            gaussian,
         )
+        reported_delta = None
+        if reported:  # read together, because another job may have been charged meanwhile
+            reported, reported_delta = await asyncio.to_thread(self._ledger.patient_loss, token)
 
         header.release.CopyFrom(
             pb.Release(
@@ -334,6 +346,8 @@ class Submissions:
             reported_epsilon=loss[0] or None,
             reported_delta=loss[1] or None,
             reported_spent_epsilon=reported or None,
+            reported_spent_delta=reported_delta,
+            mu_squared=gaussian,
             masked_with=self._masking.peers(token, header.round) if is_secure else None,
             **_noise_facts(submission.plan),
         )

@@ -43,6 +43,7 @@ from fedward_protocol.files import FileDigest, refusing_when_full, replacing, sy
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
+from fedward_protocol.privacy.loss import sampled_epsilon
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED
 from fedward_protocol.scores.summaries import Summaries
@@ -134,6 +135,7 @@ class Agent:
         self._gpu = GpuUsage()
         self._has_warned_of_waits = False
         self._most_samples = 0
+        self._has_patient_budget = token.patient_budget is not None
         self._session: Session
 
     async def run(self) -> None:
@@ -151,7 +153,10 @@ class Agent:
             raise
         _log.info("the training program is ready", extra=asdict(cases))
         self._most_samples = 0 if self._plan.aggregation.is_secure else cases.training
-        self._session = self._open_session(cases)
+        planned = None
+        if self._has_patient_budget:  # the gateway has no accountant for DP-SGD
+            planned = await asyncio.to_thread(sampled_epsilon, self._plan, cases.training)
+        self._session = self._open_session(cases, planned or 0.0)
         connection, work = asyncio.create_task(self._session.run()), asyncio.create_task(self._follow_instructions())
         measuring = asyncio.create_task(self._gpu.run())
         try:
@@ -191,7 +196,7 @@ class Agent:
             await self._retry(self._cohort.report)
         return cases
 
-    def _open_session(self, cases: Cases) -> Session:
+    def _open_session(self, cases: Cases, planned_epsilon: float = 0.0) -> Session:
         hello = pb.Hello(
             job=self._job,
             site=self._site,
@@ -202,6 +207,7 @@ class Agent:
             skipped_cases=cases.skipped,
             set_aside_cases=cases.set_aside,
             traits=cases.traits,
+            planned_epsilon=planned_epsilon,
             plan=self._plan.canonical(),
             packs=True,
         )

@@ -67,7 +67,14 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
         if notice.code not in _OF_OPT_OUTS:
             warnings[notice.code] += notice.count
     statistics = found.statistics if with_statistics else None
-    return Report(found.inspection, warnings, statistics, found.patients, found.small_groups)
+    return Report(
+        found.inspection,
+        warnings,
+        statistics,
+        found.patients,
+        found.small_groups,
+        declares_patients=found.declares_patients,
+    )
 
 
 def _check_opt_outs(data: Path, layout: str) -> OptOutCheck:

@@ -469,6 +469,9 @@ class InspectedDataset(Resource):
     ]
     cases: Count | None = Field(None, description="Number of cases")
     patients: Count | None = Field(None, description="Patients of the usable cases")
+    declares_patients: bool | None = Field(
+        None, description="False if cases count as patients for lack of a declaration"
+    )
     labelled: Count | None = Field(None, description="Cases with a readable label map")
     complete: Count | None = Field(None, description="Cases without problems")
     problems: dict[Problem, Count] | None = Field(

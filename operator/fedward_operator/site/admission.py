@@ -26,6 +26,7 @@ from fedward_protocol.job_token import Approval, EvaluationLimits
 from fedward_protocol.plan import MOST_METRICS, Plan
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import score_noise, shared_noise
+from fedward_protocol.privacy.composition import excess, planned_loss
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,22 +75,31 @@ Verdict = Admitted | Pending | Rejected
 
 
 def admit(
-    job: SiteJobSpec, policy: SitePolicySpec | None, installed_image: str, approval: Approval | None, now: datetime
+    job: SiteJobSpec,
+    policy: SitePolicySpec | None,
+    installed_image: str,
+    approval: Approval | None,
+    now: datetime,
+    *,
+    is_new: bool = True,
 ) -> Verdict:
     """Apply the policy to a job. Rejected takes precedence over pending, pending over admitted.
 
-    The installed image is always allowed.
+    The installed image is always allowed. `is_new` is as in `violates_privacy`.
     """
     if policy is None:
         return Pending(reasons.NO_SITE_POLICY, "the hospital has no SitePolicy")
     if objection := next(breaks_terms(job, policy, now), None):
         return Rejected(*objection)
     policy = policy.for_dataset(job.dataset)
-    verdicts: tuple[Verdict, ...] = (*_rejected(job, policy, installed_image), *_pending(policy, approval, now))
+    verdicts: tuple[Verdict, ...] = (
+        *_rejected(job, policy, installed_image, is_new=is_new),
+        *_pending(policy, approval, now),
+    )
     return verdicts[0] if verdicts else _admitted(job, policy, installed_image, now)
 
 
-def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) -> Iterator[Rejected]:
+def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, *, is_new: bool) -> Iterator[Rejected]:
     try:
         plan = Plan.parse(job.plan.encode())
     except ValueError:
@@ -106,7 +116,7 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
     if job.image not in (None, installed_image) and not _is_allowed(job.image or "", policy.allowed_images):
         text = f'the site does not allow the image "{job.image}"; leave spec.image out to use the installed one'
         yield Rejected(reasons.IMAGE_NOT_ALLOWED, text)
-    yield from violates_privacy(plan, policy.privacy, job.site)
+    yield from violates_privacy(plan, policy.privacy, job.site, is_new=is_new)
     if plan.evaluation.most_metrics > plan.allowed_metrics:
         text = f"the site reports at most {plan.allowed_metrics} metrics for this job; lower evaluation.maxMetrics"
         yield Rejected(reasons.TOO_MANY_METRICS, text)
@@ -116,8 +126,17 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
         yield Rejected(reasons.STATE_VOLUME_REQUIRED, "the site has no volume that keeps the tensors of model.local")
 
 
-def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[Rejected]:
-    """Yield a rejection for each requirement in the privacy section of a site's policy that the plan does not meet."""
+def violates_privacy(plan: Plan, privacy: Privacy, site: str = "", *, is_new: bool = True) -> Iterator[Rejected]:
+    """Yield a rejection for each requirement in the privacy section of a site's policy that the plan does not meet.
+
+    Only a job that `is_new` is compared with the whole budget. The gateway compares every job with what is left of it.
+    """
+    if is_new:
+        yield from _exceeds_budget(plan, privacy, site)
+    yield from _lacks_protection(plan, privacy, site)
+
+
+def _lacks_protection(plan: Plan, privacy: Privacy, site: str) -> Iterator[Rejected]:
     limits = privacy.evaluation or EvaluationLimits()
     if limits.max_metrics is not None and (plan.evaluation.max_metrics or 0) > max(limits.max_metrics, MOST_METRICS):
         text = f"the site releases at most {limits.max_metrics} metrics; lower evaluation.maxMetrics"
@@ -152,6 +171,14 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
     if plan.model.is_built_in and plan.rounds.count and is_small_group(cases, privacy.min_cases):
         text = f"a round trains on {cases} cases, the site's minCases is {privacy.min_cases}; raise localSteps"
         yield Rejected(reasons.TOO_FEW_CASES, text)
+
+
+def _exceeds_budget(plan: Plan, privacy: Privacy, site: str) -> Iterator[Rejected]:
+    """Yield a rejection if the job could not finish even within an unspent `patientBudget`."""
+    budget = privacy.patient_budget
+    if budget and (planned := planned_loss(plan, site)) and (problem := excess([planned], budget)):
+        remedy = "keep training.differentialPrivacy and evaluation.noise within it"
+        yield Rejected(reasons.BUDGET_TOO_SMALL, f"the job cannot finish: {problem}; {remedy}")
 
 
 def _objects_to_shared_noise(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:

@@ -28,7 +28,8 @@ from fedward_protocol import rpc
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
-from fedward_protocol.plan import Study
+from fedward_protocol.plan import Plan, Study
+from fedward_protocol.privacy.composition import planned_loss
 from fedward_protocol.site_events import EventName, SiteEvent
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 
@@ -110,12 +111,14 @@ class AuditTrail:
         self._queue: dict[str, SiteEvent] = {}
         self._has_events = asyncio.Event()
         self._queued_for_jobs: dict[str, _Queued] = {}
+        self._last_seen: dict[str, SiteJobView] = {}
         self._queued_retention: SiteEvent | None = None
         self._queued_statistics: dict[str, str] = {}
         self._recorded_statistics: dict[str, JsonValue] = {}
 
     def observe(self, name: str, job: SiteJobView | None) -> None:
         """Queue what has been decided about a SiteJob since it was last observed."""
+        self._observe_end(name, job)
         if job is None:
             self._queued_for_jobs.pop(name, None)
             return
@@ -128,6 +131,25 @@ class AuditTrail:
             if event is not None and event != earlier:
                 self._add(event)
         self._queued_for_jobs[name] = now
+
+    def _observe_end(self, name: str, job: SiteJobView | None) -> None:
+        """Queue that a private job has stopped or was deleted, so that the gateway frees the budget it has reserved."""
+        before = self._last_seen.pop(name, None)
+        if before is not None and (job is None or job.uid != before.uid):
+            self._add_end(before)
+            before = None
+        if job is not None:
+            self._last_seen[name] = job
+            if _has_stopped(job) and not (before and _has_stopped(before)):
+                self._add_end(job)
+
+    def _add_end(self, job: SiteJobView) -> None:
+        try:
+            plan = Plan.parse(job.spec["plan"].encode())
+        except ValueError:
+            return  # such a job was never admitted
+        if planned_loss(plan, job.spec["site"]):
+            self._add(_event("ended", {"job_uid": job.spec["job"]["uid"], "attempt": job.spec["attempt"]}))
 
     def record_erasure(self, job: SiteJobView, cause: Cause, claim_uid: str) -> None:
         """Queue that the volume of a job's trainer was deleted."""
@@ -240,6 +262,14 @@ def gateway_sender(address: str, secrets: SecretStore, key: Ed25519PrivateKey, s
             await stub.Record(event.sign(key), timeout=_TIMEOUT_S)
 
     return send
+
+
+def _has_stopped(job: SiteJobView) -> bool:
+    """Return whether a job has ended, or is rejected or suspended. The hub also suspends the parts of a failed job."""
+    is_current = job.status.get("attempt") == job.spec["attempt"]
+    found = (job.status.get("conditions") or ()) if is_current else ()
+    is_rejected = (conditions.find(found, "Admitted") or {}).get("status") == "False"
+    return bool(job.deleting or job.spec.get("suspend") or is_rejected or conditions.find_outcome(found))
 
 
 def _decision(job: SiteJobView, admitted: Mapping[str, Any], before: SiteEvent | None) -> SiteEvent | None:

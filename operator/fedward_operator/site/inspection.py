@@ -200,6 +200,7 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
         basis=before.basis,
         cases=found.cases,
         patients=report.patients,
+        declares_patients=report.declares_patients,
         labelled=found.labelled,
         complete=found.complete,
         problems=found.problems or None,

@@ -242,7 +242,8 @@ class SiteJobReconciler:
         until = offered_until(job, policy)
         if until is not None and until <= now and (policy is None or policy.dataset(spec.dataset) is None):
             return Rejected(reasons.TERMS_ENDED, f'the dataset "{spec.dataset}" was removed, and its last day is over')
-        verdict = admit(spec, policy, settings.trainer_image, find_approval(job, spec), now)
+        is_new = not conditions.is_admitted(job.status.get("conditions") or ())
+        verdict = admit(spec, policy, settings.trainer_image, find_approval(job, spec), now, is_new=is_new)
         would_run = isinstance(verdict, Admitted) or verdict.reason == reasons.OUTSIDE_WINDOW
         if would_run and (objection := self._guard.objection(TRAINER)):
             return Pending(reasons.NETWORK_POLICY_OPEN, objection)

@@ -33,7 +33,7 @@ It names the folder for the pieces of the report that do not fit into the first 
 
 LONGEST_OPT_OUT_MESSAGE = 1000
 
-_LATER_FIELDS = ("targets", "incomplete_channels")
+_LATER_FIELDS = ("targets", "incomplete_channels", "layers")
 _FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _LONGEST_UNPACKED = 1 << 19
 
@@ -126,6 +126,7 @@ class Report:
             that leave fewer than that unaffected.
         opt_outs: how many lines of the opt-out lists match the data set's patients; None from a trainer image before
             0.4.
+        declares_patients: whether the data set declares each case's patient; None from a trainer image before 0.7.
     """
 
     inspection: Inspection
@@ -134,6 +135,7 @@ class Report:
     patients: int | None = None
     small_groups: tuple[str, ...] = ()
     opt_outs: OptOutCheck | None = None
+    declares_patients: bool | None = None
 
     def parts(self) -> list[str]:
         """Serialise the report, and cut the text into pieces that each fit a Kubernetes termination message.
@@ -146,6 +148,8 @@ class Report:
         groups = "" if self.patients is None else f"\n{json.dumps([self.patients, self.small_groups])}"
         if self.opt_outs is not None:
             groups = (groups or "\n") + f"\n{json.dumps(self.opt_outs.model_dump(exclude_defaults=True))}"
+        if self.declares_patients is not None and self.patients is not None:
+            groups += ("\n" if self.opt_outs else "\n\n") + json.dumps(self.declares_patients)
         if len(text) + len(packed) + len(groups) <= REPORT_PARTS * LONGEST_REPORT:
             text += packed
         text += groups
@@ -154,7 +158,7 @@ class Report:
     @classmethod
     def read(cls, text: str) -> Report | None:
         """Parse the concatenated termination messages of an inspection, which may hold only counts; None if invalid."""
-        first, second, third, fourth, fifth, *_ = [*text.split("\n"), "", "", "", ""]
+        first, second, third, fourth, fifth, sixth, *_ = [*text.split("\n"), "", "", "", "", ""]
         inspection = Inspection.read(first)
         if inspection is None:
             return None
@@ -172,7 +176,8 @@ class Report:
         except ValueError:
             return cls(inspection, known, unpack_statistics(third), opt_outs=opt_outs)
         small_groups = tuple(code for code in codes if code in (*NoticeCode, *Problem))
-        return cls(inspection, known, unpack_statistics(third), patients, small_groups, opt_outs)
+        declares_patients = {"true": True, "false": False}.get(sixth)
+        return cls(inspection, known, unpack_statistics(third), patients, small_groups, opt_outs, declares_patients)
 
 
 def show_counts(counts: Mapping[str, int]) -> str:

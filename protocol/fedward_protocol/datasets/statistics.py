@@ -96,11 +96,28 @@ class Statistics(Frozen):
         exclude_if=lambda channels: not channels,
         description="Channels that the data set declares, and that some or all of its cases lack",
     )
+    layers: tuple[Annotated[int, Field(ge=1, le=65535)], ...] = Field(
+        default_factory=tuple,
+        max_length=MOST_REGIONS,
+        exclude_if=lambda values: not values,
+        description="Values of the labels in their declared order, if they are stored apart and so could overlap",
+    )
 
     @property
     def is_in_pixels(self) -> bool:
         """Return whether these are pictures without a spacing, such as PNG and JPEG."""
         return self.spacing == self.fine_spacing == self.coarse_spacing == (1, 1)
+
+    def with_declared_labels(self) -> Statistics:
+        """Return a copy whose labels have only what the data set declares, and nothing that was measured in masks.
+
+        Labels that could overlap count as overlapping. The channels' intensities stay.
+        """
+        labels = [LabelStatistics(name=each.name, value=each.value, drawn=each.drawn) for each in self.labels]
+        places = {value: place for place, value in enumerate(self.layers)}
+        labels.sort(key=lambda each: places.get(each.value, 0))
+        overlapping = bool(self.layers) or self.overlapping
+        return self.model_copy(update={"labels": tuple(labels), "overlapping": overlapping, "sided_axes": ()})
 
     def target(self, name: str) -> TargetStatistics | None:
         """Return a target by any spelling of its name."""

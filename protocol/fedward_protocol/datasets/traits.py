@@ -8,6 +8,12 @@ from __future__ import annotations
 from collections.abc import Container
 from enum import StrEnum
 
+DECLARE_PATIENTS = (
+    'name each case\'s patient in labels.csv or dataset.json, or add "oneCasePerPatient": true to dataset.json if no '
+    "patient has two cases"
+)
+"""The remedy for a data set that does not declare its patients."""
+
 
 class Trait(StrEnum):
     """A property of a whole data set: it does not declare each case's patient, or only some slices are annotated."""

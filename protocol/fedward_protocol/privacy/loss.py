@@ -92,6 +92,18 @@ def training_loss(plan: Plan, patients: int | None = None, repeats: float = 1.0)
     return _sampled_loss(Sampling.of(plan, patients), private, repeats)
 
 
+def sampled_epsilon(plan: Plan, patients: int) -> float | None:
+    """Return the ε of all rounds of the built-in DP-SGD with a `noiseMultiplier`; None for any other job.
+
+    It depends on the site's number of training `patients`, and needs the package dp-accounting.
+    """
+    private = plan.training.differential_privacy
+    is_sampled = plan.model.is_built_in and not plan.model.sums_all_patients
+    if not (private and private.noise_multiplier and is_sampled and patients and plan.rounds.count):
+        return None
+    return Sampling.of(plan, patients).epsilon(private.noise_multiplier, private.delta)
+
+
 def held_out_loss(plan: Plan) -> Loss | None:
     """Return the (ε, δ) that a job's scores cost a validation or test patient; None if the scores get no noise."""
     noise = noisy_scores(plan)

@@ -957,6 +957,7 @@ class Hello(_message.Message):
     PLAN_FIELD_NUMBER: _builtins.int
     SET_ASIDE_CASES_FIELD_NUMBER: _builtins.int
     TRAITS_FIELD_NUMBER: _builtins.int
+    PLANNED_EPSILON_FIELD_NUMBER: _builtins.int
     PACKS_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     software: _builtins.str
@@ -969,6 +970,8 @@ class Hello(_message.Message):
     """canonical JSON; from the trainer to its gateway, which does not pass it on"""
     set_aside_cases: _builtins.int
     """left out by a person at the hospital"""
+    planned_epsilon: _builtins.float
+    """of all rounds of DP-SGD, or 0; the gateway reserves it and does not pass it on"""
     packs: _builtins.bool
     """trainer and gateway can write packed updates (fedward_protocol.encodings.packed)"""
     @_builtins.property
@@ -992,11 +995,12 @@ class Hello(_message.Message):
         plan: _builtins.bytes = ...,
         set_aside_cases: _builtins.int = ...,
         traits: _abc.Iterable[_builtins.str] | None = ...,
+        planned_epsilon: _builtins.float = ...,
         packs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "versions", b"versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "packs", b"packs", "plan", b"plan", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "packs", b"packs", "plan", b"plan", "planned_epsilon", b"planned_epsilon", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

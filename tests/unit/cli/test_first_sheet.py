@@ -69,12 +69,20 @@ def test_both_sheets_name_the_exact_statistics_of_a_linear_head_without_profiles
 
 
 def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
-    # The odds grow by e = 2.718, which is 73.11 %, and for a changed diagnosis by about e^2.15.
+    # The number of patients is known, so the attacker compares two patients. The odds then grow by about e^2.15.
     noise = dict(review(subject(private(1))).for_patients)["Noise"]
-    assert [float(each) for each in re.findall(r"at most ([\d.]+) %", noise)] == pytest.approx([73.2, 89.6], abs=0.15)
+    assert [float(each) for each in re.findall(r"at most ([\d.]+) %", noise)] == pytest.approx([89.6], abs=0.15)
 
 
-@pytest.mark.parametrize(("budget", "most"), [(None, ["13.2"]), ({"epsilon": 9}, ["9"]), ({"epsilon": 8}, [])])
+@pytest.mark.parametrize(
+    ("budget", "most"),
+    [
+        (None, ["13.2"]),
+        ({"epsilon": 9, "delta": 1e-5}, ["9"]),
+        ({"epsilon": 8, "delta": 1e-5}, []),
+        ({"epsilon": 8}, ["9.03"]),
+    ],
+)
 def test_the_signed_sheet_says_how_far_repeated_rounds_can_raise_epsilon(budget, most):
     noise = dict(review(subject(private(8), policy(privacy={"patientBudget": budget}))).for_patients)["Noise"]
     assert re.findall(r"can rise to ([\d.]*\d)", noise) == most

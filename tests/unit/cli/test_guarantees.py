@@ -72,8 +72,8 @@ def test_the_first_sentence_covers_scores_only_if_they_have_noise(noise):
     found = review(subject(head({"targetEpsilon": 8}, evaluation={"noise": noise, "metric": "auc", "every": 20})))
     bounded, unbounded = found.guarantee.split("nothing limits")
     # SciPy gives 19.1 and 6.7 for twice the μ of ε = 8 and 3, and 13.2 for 90 updates in place of 40.
-    assert "each training patient (ε = 8, δ = 1e-05; 19.1 for a changed diagnosis)" in bounded
-    assert ("test patient (ε = 3, δ = 1e-05; 6.71 " in bounded, "its scores" in unbounded) == (bool(noise), not noise)
+    assert "each training case (ε = 8, δ = 1e-05; 19.1 for a changed diagnosis)" in bounded
+    assert ("test case (ε = 3, δ = 1e-05; 6.71 " in bounded, "its scores" in unbounded) == (bool(noise), not noise)
     assert found.warnings[0].startswith(HELD_OUT) == (not noise)
     assert "13.2 if the hub repeats rounds" in loss_of(found)
     assert [each.how_often for each in found.leaving[:3:2]] == [
@@ -142,7 +142,7 @@ def test_shared_statistics_are_listed_as_unprotected(share):
     rules = policy(datasets=[{"name": "brats", "volume": VOLUME, "share": share}])
     found = review(subject(head({"targetEpsilon": 1}), rules))
     is_listed = any(each.what.startswith("Statistics") for each in found.leaving)
-    assert is_listed == ("statistics" in found.guarantee.split("nothing limits")[1]) == (share == "statistics")
+    assert is_listed == ("daily statistics" in found.guarantee.split("nothing limits")[1]) == (share == "statistics")
 
 
 def test_a_budget_that_updates_without_a_guarantee_have_spent_has_nothing_left():

@@ -113,10 +113,10 @@ def test_a_classifiers_noise_is_shown_as_an_epsilon_and_a_weak_one_gets_warnings
     unlimited = review(subject(plan))
     limited = review(subject(plan, policy(privacy={"patientBudget": {"epsilon": 8, "delta": 1e-4}})))
     # dp-accounting gives 37.6 for 30 Gaussian releases with a multiplier of 1.
-    assert "for each training patient ε = 37.6" in dict(unlimited.facts)["Privacy loss"]
+    assert "for each training case ε = 37.6" in dict(unlimited.facts)["Privacy loss"]
     assert ["repeats rounds" in dict(each.facts)["Privacy loss"] for each in (unlimited, limited)] == [True, False]
     assert any("without enough noise" in each for each in unlimited.warnings)
-    assert any("budget for patients will be spent" in each for each in limited.warnings)
+    assert any("cannot finish within your budget" in each for each in limited.warnings)
 
 
 def test_an_external_site_is_told_that_no_update_leaves():

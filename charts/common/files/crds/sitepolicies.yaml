@@ -1066,6 +1066,9 @@ spec:
                       description: Patients of the usable cases
                       minimum: 0
                       maximum: 10000000
+                    declaresPatients:
+                      type: boolean
+                      description: False if cases count as patients for lack of a declaration
                     labelled:
                       type: integer
                       description: Cases with a readable label map
@@ -1354,6 +1357,15 @@ spec:
                               items:
                                 type: string
                                 maxLength: 32
+                            layers:
+                              type: array
+                              description: Values of the labels in their declared order, if they are stored apart and so could
+                                overlap
+                              maxItems: 512
+                              items:
+                                type: integer
+                                minimum: 1
+                                maximum: 65535
                     lastStatistics:
                       type: object
                       description: What decides when statistics are renewed

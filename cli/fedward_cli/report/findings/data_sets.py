@@ -51,7 +51,7 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
             severity="warning" if is_private else "note",
             sites=sites,
             message=f"Patients were not declared. If one has several cases, {effect}.",
-            remedy="Declare them in labels.csv or dataset.json.",
+            remedy='Declare them in labels.csv or dataset.json, or set "oneCasePerPatient" there.',
         )
 
 

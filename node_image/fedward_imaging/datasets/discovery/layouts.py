@@ -39,7 +39,7 @@ from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.refusals import OfferedDescription, UndescribedError
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
-from fedward_imaging.datasets.splits.patients import group_cases
+from fedward_imaging.datasets.splits.patients import group_cases, with_distinct_patients
 from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.splits.split_files import with_test_scans
@@ -150,7 +150,7 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
     assert root is not None
     proposals = declared_proposals(folder, description)
     if folder.format != PAIRS_FORMAT:
-        return settle(folder, description, proposals + _of_label_table(resolve(folder, proposals), description, files))
+        return _with_label_table(folder, description, files, proposals)
     if folder.case_tables:
         # Another table may still have the patients or the split that the table of cases lacks.
         lacks = {
@@ -167,20 +167,26 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
     return folder if description.document.keys() & {"training", *VALIDATION_KEYS} else with_unread_lists(folder, files)
 
 
-def _of_label_table(folder: Folder, description: Description, files: list[Path]) -> list[Proposal]:
-    """Return the patients and splits that a labels.csv adds to a data set in a standard layout.
+def _with_label_table(folder: Folder, description: Description, files: list[Path], declared: list[Proposal]) -> Folder:
+    """Settle the patients and splits of a data set in a standard layout, with those that a labels.csv adds.
 
     Its split is used only if the data set has none. Its patients are used only if they group cases together: mere new
     names would change the random split, which depends on the patients' names.
     """
+    known = resolve(folder, declared)
     proposals: list[Proposal] = []
     if has_table(files) or description.tables:
         with suppress(RefusedError):  # reported when the classes are read
-            _, proposals = read_beside_masks(folder, files, description)
-    before, after = (len(set(group_cases(each.cases, None))) for each in (folder, resolve(folder, proposals)))
-    has_split = Topic.SPLIT in folder.sources or any(path.name == SPLIT for path in files)
+            _, proposals = read_beside_masks(known, files, description)
+    of_table = resolve(known, proposals)
+    before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
+    has_split = Topic.SPLIT in known.sources or any(path.name == SPLIT for path in files)
     is_wanted = {Topic.PATIENTS: after < before, Topic.SPLIT: not has_split}
-    return [each for each in proposals if is_wanted[each.topic]]
+    folder = settle(folder, description, declared + [each for each in proposals if is_wanted[each.topic]])
+    names_everyone = Topic.PATIENTS in of_table.sources and all(case.patient for case in of_table.cases)
+    if names_everyone and after == len(known.cases):
+        return with_distinct_patients(folder, of_table.sources[Topic.PATIENTS])
+    return folder
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:

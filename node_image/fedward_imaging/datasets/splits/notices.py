@@ -35,7 +35,8 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
     notices += _copy_notices(checked)
     notices += set_aside_notices(folder)
     distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
-    if not any(map(is_about_folders, notices)):
+    is_settled = folder.has_distinct_patients and not any(case.patient for case in distinct)
+    if not is_settled and not any(map(is_about_folders, notices)):
         notices += patient_notices(distinct, data.patient_pattern)
     if usable:
         notices += _split_notices(folder, checked, data)

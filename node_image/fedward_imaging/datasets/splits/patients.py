@@ -58,11 +58,18 @@ def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
     """Return each case's patient.
 
     Two cases get the same patient if the data set declares that, or if the regular expression `pattern` extracts the
-    same patient from their names. The default pattern fits BraTS and BIDS names. Letter case and spaces are ignored.
+    same patient from their names. Letter case and spaces are ignored. A pattern never divides what the names of
+    BraTS, BIDS or Roboflow group.
     """
-    matched = [_match(pattern or _BRATS_OR_BIDS, case.name) for case in cases]
-    patients = [case.patient or match or _original(case.name) for case, match in zip(cases, matched, strict=True)]
-    for links in (matched, [case.patient or match for case, match in zip(cases, matched, strict=True)]):
+    of_layout = _group(cases, _BRATS_OR_BIDS, [_original(case.name) for case in cases])
+    return _join(_group(cases, pattern, of_layout), of_layout) if pattern else of_layout
+
+
+def _group(cases: Sequence[Case], pattern: str, defaults: Sequence[str]) -> list[str]:
+    matched = [_match(pattern, case.name) for case in cases]
+    named = [case.patient or match for case, match in zip(cases, matched, strict=True)]
+    patients = [name or default for name, default in zip(named, defaults, strict=True)]
+    for links in (matched, named):
         patients = _join(patients, [link and caseless(link) for link in links])
     return patients
 
@@ -90,12 +97,26 @@ def with_patients(folder: Folder, description: Description) -> Folder:
     return replace(folder, cases=cases[: len(folder.cases)], test_cases=cases[len(folder.cases) :])
 
 
+def with_distinct_patients(folder: Folder, source: str) -> Folder:
+    """Record that `source` declares the cases to be of different patients. Their names, and so the split, stay."""
+    return replace(folder, has_distinct_patients=True).with_source("patients", folder.sources.get("patients", source))
+
+
+def has_declared_patient(case: Case, folder: Folder, data: Data) -> bool:
+    """Return whether it is known which other cases of the data set belong to the patient of `case`."""
+    return folder.has_distinct_patients or _is_named(case, data.patient_pattern)
+
+
+def _is_named(case: Case, pattern: str | None) -> bool:
+    return bool(case.patient or _match(_BRATS_OR_BIDS, case.name) or (pattern and _match(pattern, case.name)))
+
+
 def patient_sources(folder: Folder, data: Data) -> list[str]:
     """Return the names of the sources, such as dataset.json, that declare a data set's patients; [] if none does."""
     sources = [folder.sources["patients"]] if "patients" in folder.sources else []
-    if data.patient_pattern:
+    if data.patient_pattern and any(_match(data.patient_pattern, case.name) for case in folder.cases):
         sources.append("data.patientPattern")
-    elif any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
+    if any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
         sources.append("the BraTS or BIDS names")
     return sources
 
@@ -125,7 +146,7 @@ def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[
 def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
     """Warn about cases without a declared patient or, if none is declared, about names that look like visits."""
     if pattern or any(case.patient for case in cases):
-        missed = [case.name for case in cases if not case.patient and not _match(pattern or _BRATS_OR_BIDS, case.name)]
+        missed = [case.name for case in cases if not _is_named(case, pattern)]
         message = "the pattern or map of patients misses cases, which count as one patient each"
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
     names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))

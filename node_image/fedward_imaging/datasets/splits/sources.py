@@ -15,7 +15,12 @@ from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, Description
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits import patient_folders
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders, unfollowed_folder_notices
-from fedward_imaging.datasets.splits.patients import declared_patients, group_cases, shared_folder_notices
+from fedward_imaging.datasets.splits.patients import (
+    declared_patients,
+    group_cases,
+    shared_folder_notices,
+    with_distinct_patients,
+)
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, proposals_in, propose, resolve
 from fedward_imaging.datasets.splits.split_files import declared_split, fold_notices, follow_split_json
 from fedward_imaging.datasets.words import folders_of
@@ -75,6 +80,8 @@ def settle(
         splits = zip(folder.cases, splits_of_folders(root, folder.cases), strict=True)
         guessed += propose(Topic.SPLIT, Rank.FOLDER, "the folders", [(case, split) for case, split in splits if split])
     folder = resolve(folder, [*proposals, *guessed])
+    if description.has_distinct_patients:
+        folder = with_distinct_patients(folder, DESCRIPTION)
     if any(case.side for case in folder.cases):  # a table's unused columns no longer matter
         notices = _without(notices, NoticeCode.SPLIT_NOT_APPLIED)
     is_warned = any(each.code == NoticeCode.SAME_PATIENT_SUSPECTED for each in notices)

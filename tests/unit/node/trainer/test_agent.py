@@ -18,8 +18,9 @@ from fedward_node.trainer.agent import Assignment, encode_difference, take_part
 from fedward_node.trainer.program import Cases, Progress, Result
 from fedward_node.trainer.session import SILENCE_S, GatewayClient
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.job_token import PatientBudget
 from fedward_protocol.pki import gateway_name
-from fedward_protocol.plan import NormClip
+from fedward_protocol.plan import DifferentialPrivacy, NormClip, Training
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
@@ -475,3 +476,13 @@ async def test_a_stored_update_that_a_power_cut_has_damaged_is_made_again(site, 
     start(site, again)
     await hub.until(lambda: hub.complete)
     assert again.trained == [1]
+
+
+async def test_dp_sgd_whose_fixed_noise_would_exceed_the_budget_is_refused_before_it_trains(site, start, program):
+    # Three steps on all 20 patients are one Gaussian release with μ = 1, whose ε is 4.377.
+    training = Training(batch_size=20, local_steps=1, differential_privacy=DifferentialPrivacy(noise_multiplier=3**0.5))
+    site.plan = site.plan.model_copy(update={"training": training})
+
+    with pytest.raises(RefusedError, match=r"ε would be 4\.37") as refused:
+        await start(site, patient_budget=PatientBudget(epsilon=4))
+    assert (refused.value.reason, program.trained) == (Reason.BUDGET_SPENT, [])

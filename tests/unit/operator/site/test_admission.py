@@ -84,6 +84,14 @@ def test_a_budget_for_patients_admits_jobs_with_differential_privacy():
     assert isinstance(verdict(site_job(plan_for(training=private)), rules), Admitted)
 
 
+@pytest.mark.parametrize("budget", [{"epsilon": 3}, {"epsilon": 8, "delta": 1e-6}])
+def test_a_job_that_exceeds_the_whole_budget_is_rejected_unless_it_was_admitted_before(budget):
+    job = site_job(plan_for(training=Training(differential_privacy=DifferentialPrivacy(target_epsilon=8))))
+    rules = policy(privacy={"patientBudget": budget})
+    assert verdict(job, rules).reason == "BudgetTooSmall"
+    assert isinstance(admit(job, rules, INSTALLED, None, NOW, is_new=False), Admitted)
+
+
 def test_a_round_may_train_on_as_many_cases_as_leave_together():
     rules = policy(privacy={"minCases": 6})
     assert isinstance(verdict(site_job(plan_for(training=Training(local_steps=3, batch_size=2))), rules), Admitted)

@@ -18,7 +18,7 @@ from fedward_operator.site.sharing import shared_of, within_terms
 from fedward_operator.site.terms import find_refusal, offered_until, risks
 from fedward_operator.site.views import view_policy, view_site_job
 from fedward_protocol import job_token
-from fedward_protocol.plan import Rounds
+from fedward_protocol.plan import DifferentialPrivacy, Rounds, Training
 
 CLIP = {"name": "normClip", "maxNorm": 1}
 
@@ -207,3 +207,22 @@ def test_a_site_that_requires_secure_aggregation_admits_a_job_without_rounds_and
     key, job = Ed25519PrivateKey.generate(), view_site_job(resource("brain", spec))
     files = resources.token_secret(job, spec, rules, "", key, SETTINGS, NOW)["data"]
     assert job_token.verify(base64.b64decode(files["job-token"]), key.public_key(), NOW, "north").hides_training_cases
+
+
+@pytest.mark.parametrize("how", ["deleted", "suspended", "failed"])
+async def test_the_gateway_is_sent_the_end_of_a_private_job_once(how):
+    plan = plan_for(training=Training(differential_privacy=DifferentialPrivacy(target_epsilon=8)))
+    running = view_site_job(resource("brain", site_job(plan)))
+    ended = {
+        "deleted": None,
+        "suspended": replace(running, spec=running.spec | {"suspend": True}),
+        "failed": replace(running, status={"attempt": 1, "conditions": [{"type": "Failed", "status": "True"}]}),
+    }[how]
+    gateway = Gateway()
+    trail = AuditTrail(gateway.send, lambda: NOW)
+    for job, sent in ((running, 0), (ended, 1), (ended, 1)):
+        trail.observe("brain", job)
+        await trail.flush()
+        assert [(each.event, each.facts) for each in gateway.events] == [
+            ("ended", {"job_uid": plan.job.uid, "attempt": 1})
+        ] * sent
