@@ -1,6 +1,6 @@
 site_name: Fedward
 site_description: Train one medical-imaging model across many hospitals without moving a scan.
-theme: {name: material, font: false}
+theme: {name: material, font: false, features: [content.code.copy]}
 extra_css: [reference/tables.css]
 strict: true
 validation:
@@ -63,6 +63,7 @@ nav:
           - Add or remove a hospital: how-to/add-a-hospital.md
           - Back up and restore the hub: how-to/back-up-the-hub.md
       - Upgrade: how-to/upgrading.md
+      - Upgrade from 0.5 or earlier: how-to/upgrading-older-releases.md
       - Contribute: how-to/contributor.md
   - Explanations:
       - A round of training: explanation/round.md
