@@ -27,7 +27,7 @@ def by_hospital(split: SplitScores) -> Table:
     rows = []
     for site in split.sites:
         score = split.get(site, *split.main)
-        difference = _value(gains[site]) + "*" * _may_be_chance(gains[site]) if site in gains else UNKNOWN
+        difference = wording.figure(gains.get(site))
         rows.append([site, wording.size(score) if score else UNKNOWN, _value(score), difference])
     return Table(["site", "scored on", wording.title(split.main[0]), "vs. alone"], rows).without_empty_columns()
 
@@ -37,7 +37,9 @@ def footnote(split: SplitScores) -> str:
 
     Otherwise return an empty string.
     """
-    return "* This difference may be chance." if any(map(_may_be_chance, _gains_by_site(split).values())) else ""
+    if any(map(_may_be_chance, _gains_by_site(split).values())):
+        return "A difference may be chance if its 95 % interval includes 0, or if it has none."
+    return ""
 
 
 def comparison_note(split: SplitScores, result: Result) -> str:

@@ -20,7 +20,7 @@ from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report.comparison import Comparison, compare_runs
 from fedward_cli.report.data import overall_curve
-from fedward_cli.report.overview import STEPS_ALONE, comparison_note
+from fedward_cli.report.overview import STEPS_ALONE, by_hospital, comparison_note
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
@@ -274,6 +274,15 @@ def test_a_gain_over_training_alone_names_the_site_that_it_lacks(tmp_path):
     result = ended(tmp_path, {}, tests, evaluation={"trainAlone": True})
     gains = {each.site: each.mean_without for each in result.scores if each.statistic == "gain"}
     assert gains == {"": ("south",), "north": ()}
+
+
+def test_the_first_screen_shows_a_sites_gain_with_its_interval(tmp_path):
+    scores = per_case([-0.2, 0.1, 0.2, -0.1, 0.1, 0.0], dice=[0.7, 0.8, 0.9, 0.6, 0.5, 0.7])
+    result = ended(tmp_path, {}, {"north": scores, "south": scores}, evaluation={"trainAlone": True})
+    (gain,) = (each for each in result.scores if each.statistic == "gain" and each.site == "north")
+    assert gain.low < 0 < gain.high
+    shown = by_hospital(scoreboard(result)[0]).rows[0][-1]
+    assert shown == f"{gain.value:+.3f} ({gain.low:+.3f} to {gain.high:+.3f})"
 
 
 def test_a_site_with_one_class_is_pooled_but_not_compared_with_training_alone(tmp_path):
