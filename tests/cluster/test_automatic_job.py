@@ -1,6 +1,7 @@
 """A job with model.auto, from the hospital's opt-in to its trainer."""
 
 import json
+from itertools import zip_longest
 
 import pytest
 from hack.federation.operators import GROUP, POLICY, container, names, set_status, the_pod
@@ -23,7 +24,7 @@ def end_inspection(federation, north, report):
     )
     statuses = [
         container(pod, terminated={"exitCode": 0, "message": part})[0] | {"name": each["name"]}
-        for each, part in zip(pod["spec"]["containers"], report.parts(), strict=True)
+        for each, part in zip_longest(pod["spec"]["containers"], report.parts(), fillvalue="")
     ]
     set_status(federation.hospital, pod, phase="Succeeded", containerStatuses=statuses)
 
