@@ -26,7 +26,7 @@ class Cause(Enum):
     )
     ZONE = (
         reasons.VOLUME_PENDING,
-        "a volume is in another zone, or on another machine, than the nodes that have room",
+        "a volume is in another zone, or on another machine, than the nodes that could take the pod",
         "provide a node where the volume is, or move the volume",
     )
     ATTACHED_ELSEWHERE = (
@@ -51,10 +51,15 @@ class Cause(Enum):
         "no suitable node has enough free GPUs",
         "wait for one, or check the device plugin and policy.gpus.resource",
     )
+    GPU_OR_TAINT = (
+        reasons.GPU_UNSCHEDULABLE,
+        "each node either has too few free GPUs, or is closed to the pod by a taint or its labels",
+        "wait for a GPU, or check the device plugin; fedward doctor --gpu names any taint that is in the way",
+    )
     TAINT = (
         reasons.TAINT_NOT_TOLERATED,
         "a node has a taint that the pod does not tolerate",
-        "if the pod should run there, add the taint to {values}tolerations",
+        "if the pod should run there, see kubectl describe nodes, and add a lasting taint to {values}tolerations",
     )
     MAINTENANCE = (
         reasons.NODE_UNAVAILABLE,
@@ -63,7 +68,7 @@ class Cause(Enum):
     )
     SELECTOR = (
         reasons.UNSCHEDULABLE,
-        "no available node has the required labels",
+        "no node whose taints the pod tolerates has the required labels",
         "wait for the pool to add one, or compare the pod's nodeSelector with kubectl get nodes --show-labels",
     )
     OTHER = (reasons.UNSCHEDULABLE, "no node can take the pod", "see kubectl describe nodes")
@@ -107,6 +112,8 @@ _ZONES = ("volume node affinity", "persistentvolume's node affinity", "volume zo
 _CLAIMS = ("persistentvolume", "persistent volume", "enough free storage")
 _MAINTENANCE = ("were unschedulable", "{node.kubernetes.io/", "{node.cloudprovider.", "{tobedeleted", "{karpenter.sh/")
 _RESERVED = ("{node-role.kubernetes.io/control-plane", "{node-role.kubernetes.io/master", "{criticaladdonsonly")
+_UNNAMED_TAINT = "untolerated taint(s)"
+"""What recent schedulers write instead of the name of a taint."""
 _RANKED = (Cause.CLAIM, Cause.ATTACH, Cause.MEMORY, Cause.CPU, Cause.MAINTENANCE, Cause.ZONE, Cause.OTHER, Cause.TAINT)
 
 
@@ -133,8 +140,10 @@ def scheduling_causes(message: str) -> list[Cause]:
     causes = [cause for cause in (*_RANKED, Cause.GPU) if cause in found]
     if Cause.SELECTOR in found and set(causes) <= {Cause.MAINTENANCE, Cause.TAINT}:
         causes.append(Cause.SELECTOR)
-    # Newer schedulers do not name taints. Such a taint may be the control plane's, so it comes last.
-    if not causes or "untolerated taint(s)" in text:
+    # Such a taint may be the control plane's, so it comes last. The operator has no right to read nodes.
+    if _UNNAMED_TAINT in text and causes == [Cause.GPU]:
+        return [Cause.GPU_OR_TAINT]
+    if _UNNAMED_TAINT in text or not causes:
         causes.append(Cause.TAINT)
     return causes
 
@@ -146,7 +155,7 @@ def _cause_in(words: str) -> Cause | None:
         (Cause.CLAIM, _CLAIMS),
         (Cause.ATTACH, ("max volume count",)),
         (Cause.MAINTENANCE, _MAINTENANCE),
-        (None, (*_RESERVED, "untolerated taint(s)")),
+        (None, (*_RESERVED, _UNNAMED_TAINT)),
         (Cause.TAINT, ("untolerated taint",)),
         (Cause.SELECTOR, ("node affinity/selector", "[nodeaffinity]")),
     ):

@@ -18,6 +18,7 @@ from tests.cluster.test_inspections import policy_of
 from tests.tutorials import yaml_blocks
 from tests.unit.operator.made_up_statistics import statistics
 
+from fedward_cli.cluster.gpu_check import blocking_taints
 from fedward_cli.cluster.watch import of_job
 from fedward_operator.conditions import find
 from fedward_operator.waiting import Cause
@@ -27,6 +28,7 @@ pytestmark = pytest.mark.cluster
 
 POLICY = yaml.safe_load(yaml_blocks("how-to/hospital-admin.md", "Policy")[0])["policy"]
 (JOB,) = (yaml.safe_load(block) for block in yaml_blocks("../README.md") if "kind: FederatedJob" in block)
+SYSTEM = ("system-1", "system-2")
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 
 
@@ -43,7 +45,7 @@ class Cluster:
     def install(self):
         federation = self.federation
         add_node(self.plane, "control-plane", "a", "system", taints=[CONTROL_PLANE])
-        for name in ("system-1", "system-2"):
+        for name in SYSTEM:
             add_node(self.plane, name, "a", "system")
         dataset = POLICY["datasets"][0] | {"namespaces": [federation.namespace], "until": "2999-12-31"}
         self.site = federation.invite("north", POLICY | {"datasets": [dataset]})
@@ -100,9 +102,17 @@ class Cluster:
         assert site["state"] == cause.reason
         return self.federation.site_job(job, self.site)["status"]["message"]
 
+    def taint_system(self, taints):
+        for name in SYSTEM:
+            self.plane.patch(f"/api/v1/nodes/{name}", {"spec": {"taints": taints, "unschedulable": False}})
+
+    def trainer(self):
+        (pod,) = self.plane.request("GET", f"/api/v1/namespaces/{self.site}/pods")["items"]
+        return pod
+
     def reschedule_trainer(self):
         pods = f"/api/v1/namespaces/{self.site}/pods"
-        (pod,) = self.plane.request("GET", pods)["items"]
+        pod = self.trainer()
         tolerations = [*pod["spec"]["tolerations"], {"key": f"unused-{next(self._numbers)}", "operator": "Exists"}]
         self.plane.patch(f"{pods}/{pod['metadata']['name']}", {"spec": {"tolerations": tolerations}})
 
@@ -121,7 +131,7 @@ class Cluster:
         self.kubectl(["delete", "jobs", "--all", "--all-namespaces", "--wait=false"])
         wait_until("no pods", lambda: not self.plane.request("GET", "/api/v1/pods")["items"])
         self.plane.request("DELETE", "/api/v1/nodes?labelSelector=pool!=system")
-        self.kubectl(["uncordon", "--selector=pool=system"])
+        self.taint_system([])
         self.federation.change_policy(self.site, gpus=POLICY["gpus"], concurrency=1, nodeSelector={}, tolerations=[])
 
 
@@ -152,11 +162,16 @@ def test_a_pool_at_zero_does_not_make_a_data_set_invalid(installed):
 
 
 def test_the_readmes_job_names_each_obstacle_until_a_usual_gpu_machine_runs_it(cluster):
-    cluster.add_worker(gpus=0)  # its device plugin is missing
+    reserved = cluster.add_worker(taints=[GPU, "radiology"])
     cluster.start("liver")
-    cluster.wait_for_cause("liver", Cause.GPU)
+    cluster.wait_for_cause("liver", Cause.GPU_OR_TAINT)
+    assert list(blocking_taints(cluster.trainer(), cluster.kubectl)) == [(reserved, "radiology")]
+
+    cluster.running("aggregator", "liver")
+    cluster.taint_system([{"key": "system", "effect": "NoSchedule"}])
     for cause, node in (
         (Cause.TAINT, {"taints": ["radiology"]}),
+        (Cause.GPU_OR_TAINT, {"gpus": 0}),  # its device plugin is missing
         (Cause.ZONE, {"zone": "a"}),
         (Cause.MEMORY, {"memory": "8Gi"}),
     ):

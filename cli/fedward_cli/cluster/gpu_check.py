@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from pydantic import ValidationError
 
-from fedward_cli.cluster.kubectl import ClusterError, Kubectl, Object, find, kubectl, listed, within
+from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, Kubectl, Object, find, kubectl, listed, within
 from fedward_operator import naming, pods, waiting
+from fedward_operator.api.job import Toleration
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.diagnosis import printable
-from fedward_operator.site.placement import gpu_resource, place
+from fedward_operator.site.placement import covers, gpu_resource, place
 
 COMPONENT = "gpu-check"
 _PATIENCE_S = int(waiting.PATIENCE.total_seconds())
@@ -90,10 +91,36 @@ def _wait(name: str, namespace: str, say: Callable[[str], None], run: Kubectl) -
         problem = pods.diagnose([pods.view_pod(pod)], None)
         if problem and problem != shown:
             say(f"waiting: {problem.reason}: {problem.message}")
+            if not pod["spec"].get("nodeName"):
+                for node, taint in blocking_taints(pod, run):
+                    say(f"waiting: the node {node} has GPUs, but the pod does not tolerate its taint {taint}")
         shown = problem
         time.sleep(1)
     why = f"{shown.reason}: {shown.message}" if shown else "pulling its image may take longer; run the command again"
     raise ClusterError(f"the pod {name} did not end within {_PATIENCE_S // 60} minutes; {why}")
+
+
+def blocking_taints(pod: Object, run: Kubectl) -> Iterator[tuple[str, str]]:
+    """Yield the node and key of each taint that keeps a pod off a node with its labels and its kind of GPU.
+
+    Recent schedulers do not name taints. Nothing is yielded for a user who may not list nodes.
+    """
+    try:
+        nodes = listed(run, "nodes")
+    except ForbiddenError:
+        return
+    spec = pod["spec"]
+    gpus = [name for name in spec["containers"][0]["resources"]["limits"] if "/" in name]
+    tolerations = [Toleration.model_construct(**each) for each in spec.get("tolerations", ())]
+    for node in nodes:
+        has_labels = spec.get("nodeSelector", {}).items() <= node["metadata"].get("labels", {}).items()
+        has_gpus = all(node["status"].get("allocatable", {}).get(name, "0") != "0" for name in gpus)
+        if not (has_labels and has_gpus):
+            continue
+        for taint in node["spec"].get("taints", ()):
+            is_tolerated = any(covers(each, Toleration.model_construct(**taint)) for each in tolerations)
+            if not is_tolerated and taint["effect"] != "PreferNoSchedule":
+                yield node["metadata"]["name"], taint["key"]
 
 
 def _report(log: str) -> Object:

@@ -18,7 +18,7 @@ from fedward_operator import reasons
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import Privacy, Schedule, SitePolicySpec, Volume
-from fedward_operator.site.placement import gpu_resource, node_selector_of, tolerations_of
+from fedward_operator.site.placement import covers, gpu_resource, node_selector_of, tolerations_of
 from fedward_operator.site.terms import breaks_terms
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -214,15 +214,9 @@ def _forbidden_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator
         return
     allowed += tolerations_of(policy)
     for index, requested in enumerate(job.pod_template.tolerations):
-        if not any(_covers(each, requested) for each in allowed):
+        if not any(covers(each, requested) for each in allowed):
             text = f"the site does not allow podTemplate.tolerations[{index}]; remove it from the job"
             yield Rejected(reasons.TOLERATION_NOT_ALLOWED, text)
-
-
-def _covers(allowed: Toleration, requested: Toleration) -> bool:
-    """Return whether `allowed` tolerates every taint that `requested` does."""
-    covers_value = allowed.operator == "Exists" or (requested.operator == "Equal" and requested.value == allowed.value)
-    return covers_value and allowed.key in (None, requested.key) and allowed.effect in (None, requested.effect)
 
 
 def _quantities(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[tuple[str, str | None, str | None]]:

@@ -54,6 +54,12 @@ def tolerations_of(policy: SitePolicySpec, requested: Sequence[Toleration] = ())
     return (*named, *(each for each in requested if each not in named))
 
 
+def covers(allowed: Toleration, requested: Toleration) -> bool:
+    """Return whether `allowed` tolerates every taint that `requested` does."""
+    covers_value = allowed.operator == "Exists" or (requested.operator == "Equal" and requested.value == allowed.value)
+    return covers_value and allowed.key in (None, requested.key) and allowed.effect in (None, requested.effect)
+
+
 def gpu_resource(gpus: GpuAllocation) -> str:
     """Return the name of the Kubernetes extended resource by which a pod requests these GPUs.
 

@@ -21,7 +21,8 @@ ZONE = "1 node(s) didn't match PersistentVolume's node affinity"
     ("nodes", "groups", "causes"),
     [
         (2, [NO_GPU, CONTROL_PLANE], "GPU"),
-        (2, [NO_GPU, "1 node(s) had untolerated taint(s)"], "GPU TAINT"),
+        (2, [NO_GPU, "1 node(s) had untolerated taint(s)"], "GPU_OR_TAINT"),
+        (2, [LABELS, "1 node(s) had untolerated taint(s)"], "SELECTOR TAINT"),
         (2, [NO_GPU, "1 node(s) had untolerated taint {sku: gpu}"], "TAINT GPU"),
         (1, [CONTROL_PLANE], "TAINT"),
         (2, [CONTROL_PLANE, LABELS], "SELECTOR"),
