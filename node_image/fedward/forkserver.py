@@ -37,13 +37,11 @@ CLIENT = (sys.executable, "-I", "-S", __file__)
 def is_available() -> bool:
     """Return whether the fork server can run on this machine.
 
-    Forking is unsafe on macOS, and older kernels or sandboxes lack `pidfd_open`.
+    It needs Linux's F_SETSIG, to end a program with its client. On macOS, forking would also be unsafe.
     """
-    try:
-        os.close(_open_process(os.getpid()))
-    except (OSError, AttributeError):
-        return False
-    return True
+    import fcntl
+
+    return hasattr(fcntl, "F_SETSIG")
 
 
 def serve(address: Path, modules: list[str]) -> list[str]:
@@ -59,14 +57,16 @@ def serve(address: Path, modules: list[str]) -> list[str]:
     gc.freeze()  # keeps the pages of what was imported shared
     gc.enable()
     programs: dict[int, _Program] = {}
+    endings = _Endings()
     while True:
         clients = {each.client: each for each in programs.values() if each.has_client}
-        files: list[int | socket.socket] = [listener, *programs, *clients]
+        files: list[int | socket.socket] = [listener, endings.pipe, *clients]
         ready = select.select(files, [], [])[0]
         for client in clients.keys() & ready:
             clients[client].take_signal()
-        for handle in programs.keys() & ready:
-            programs.pop(handle).end(handle)
+        if endings.pipe in ready:
+            for ended in endings.among(list(programs)):
+                programs.pop(ended).end()
         if listener in ready:
             client, _ = listener.accept()
             received: list[int] = []
@@ -79,13 +79,14 @@ def serve(address: Path, modules: list[str]) -> list[str]:
                 _close(client, *received)
                 continue
             if process == 0:
-                _close(listener, client, *programs, *(each.client for each in programs.values()))
+                endings.close()
+                _close(listener, client, *(each.client for each in programs.values()))
                 *streams, lifeline = received
                 _end_with_client(lifeline)
                 return _take_over(request, streams)
             _close(*received)
             _send(client, b"\0")  # from now on, the client must not start the program itself
-            programs[_open_process(process)] = _Program(process, client)
+            programs[process] = _Program(process, client)
 
 
 def _listen(address: Path) -> socket.socket:
@@ -116,7 +117,7 @@ class _Program:
         with contextlib.suppress(ProcessLookupError):
             os.kill(self.process, received[0] if received else signal.SIGKILL)
 
-    def end(self, handle: int) -> None:
+    def end(self) -> None:
         """Clean up after the program has ended: kill its remaining children, and send the client its exit code.
 
         If a signal ended the program, the code is the signal's negative number.
@@ -125,13 +126,30 @@ class _Program:
             os.killpg(self.process, signal.SIGKILL)
         code = os.waitstatus_to_exitcode(os.waitpid(self.process, 0)[1])
         _send(self.client, str(code).encode())
-        _close(handle, self.client)
+        _close(self.client)
 
 
-def _open_process(process: int) -> int:
-    if sys.platform == "linux":
-        return os.pidfd_open(process)
-    raise OSError("the fork server needs Linux")
+class _Endings:
+    """A pipe that becomes readable when a child process ends. A pidfd would do too, but conda's Python has none."""
+
+    def __init__(self) -> None:
+        self.pipe, self._writing = os.pipe()
+        os.set_blocking(self._writing, False)
+        signal.set_wakeup_fd(self._writing, warn_on_full_buffer=False)
+        self._handler = signal.signal(signal.SIGCHLD, lambda *_: None)
+
+    def among(self, processes: list[int]) -> list[int]:
+        """Return the processes that have ended. They are not reaped, so their numbers stay reserved."""
+        os.read(self.pipe, 4096)
+        if sys.platform == "linux":
+            return [each for each in processes if os.waitid(os.P_PID, each, os.WEXITED | os.WNOHANG | os.WNOWAIT)]
+        raise OSError("the fork server needs Linux")
+
+    def close(self) -> None:
+        """Restore the handling of signals, which a fork must not inherit."""
+        signal.set_wakeup_fd(-1)
+        signal.signal(signal.SIGCHLD, self._handler or signal.SIG_DFL)
+        _close(self.pipe, self._writing)
 
 
 def _close(*files: int | socket.socket) -> None:

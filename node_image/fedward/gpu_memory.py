@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from fedward_protocol.quantities import GPU_MEMORY_BYTES, read_variable
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MESSAGES = re.compile(
@@ -31,4 +32,9 @@ def is_gpu_out_of_memory(error: BaseException | None) -> bool:
 def gpu_out_of_memory() -> RefusedError:
     """Return the error that a site reports when its GPU has run out of memory."""
     detail = "lower model.auto.memory to the size of the smallest card, or reduce the batch size or the patch"
+    if limit := read_variable(GPU_MEMORY_BYTES):
+        detail = (
+            f"this site's share of the card is {limit // 2**20} MiB; end other programs on the card, run fewer sites, "
+            "lower model.auto.memory to that share, or reduce the batch size or the patch"
+        )
     return RefusedError(Reason.GPU_OUT_OF_MEMORY, detail)

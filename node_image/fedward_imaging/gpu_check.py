@@ -34,9 +34,17 @@ def problem_of(device: torch.device) -> str | None:
 
 def usable_memory() -> list[int]:
     """Return the free bytes of each CUDA device. One that fails the check has 0."""
+    return [0 if problem_of(device) else free_gpu_memory(device) for device in _cuda_devices()]
+
+
+def describe_cards() -> list[dict[str, Any]]:
+    """Return the model and the precision of each CUDA device. The entry of one that fails the check is empty."""
+    return [{} if problem_of(device) else _describe(device) for device in _cuda_devices()]
+
+
+def _cuda_devices() -> list[torch.device]:
     count = torch.cuda.device_count() if torch.cuda.is_available() else 0
-    devices = [torch.device("cuda", index) for index in range(count)]
-    return [0 if problem_of(device) else free_gpu_memory(device) for device in devices]
+    return [torch.device("cuda", index) for index in range(count)]
 
 
 def _failure_of(check: Callable[[], None]) -> str | None:

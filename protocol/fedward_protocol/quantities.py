@@ -7,6 +7,7 @@ import re
 from decimal import Decimal
 
 MEMORY_BYTES = "FEDWARD_MEMORY_BYTES"
+GPU_MEMORY_BYTES = "FEDWARD_GPU_MEMORY_BYTES"
 CACHE_BYTES = "FEDWARD_CACHE_BYTES"
 CACHE_OVERFLOW_BYTES = "FEDWARD_CACHE_OVERFLOW_BYTES"
 GPUS = "FEDWARD_GPUS"
@@ -23,6 +24,7 @@ _SIZE = (r"[0-9]+|[0-9]+(\.[0-9]+)?(k|Ki|[MGT]i?)", "a number of bytes, or a siz
 _COUNT = (r"[0-9]+", "a whole number")
 _VARIABLES = {
     MEMORY_BYTES: _SIZE,
+    GPU_MEMORY_BYTES: _SIZE,
     CACHE_BYTES: _SIZE,
     CACHE_OVERFLOW_BYTES: _SIZE,
     GPUS: _COUNT,

@@ -15,8 +15,10 @@ import pytest
 from fedward import forkserver
 from fedward_cli.local.processes import SERVICES, environment, forkserver_argv
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.linux]
 
+SOCKET = "socket"
+"""Relative, because the path of a socket must be short."""
 REPORT = """
 import json, os, random, sys
 import numpy, torch
@@ -48,9 +50,11 @@ def serve(tmp_path: Path) -> Iterator[Serve]:
     with ExitStack() as stack:
 
         def serve(*modules: str) -> subprocess.Popen[str]:
-            command = forkserver_argv(tmp_path / "socket", [*modules, "ready"])
+            command = forkserver_argv(Path(SOCKET), [*modules, "ready"])
             variables = environment(1) | {"PYTHONPATH": f"{tmp_path}{os.pathsep}{os.environ.get('PYTHONPATH', '')}"}
-            server = stack.enter_context(subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True))
+            server = stack.enter_context(
+                subprocess.Popen(command, env=variables, cwd=tmp_path, stdout=subprocess.PIPE, text=True)
+            )
             stack.callback(server.kill)
             assert server.stdout.readline() == "ready\n"
             return server
@@ -61,7 +65,7 @@ def serve(tmp_path: Path) -> Iterator[Serve]:
 def start(folder: Path, text: str, *arguments: str) -> subprocess.Popen[str]:
     program = folder / f"program{'-'.join(arguments)}.py"
     program.write_text(text)
-    variables = {**os.environ, forkserver.VARIABLE: str(folder / "socket"), "MARK": "".join(arguments[-1:])}
+    variables = {**os.environ, forkserver.VARIABLE: SOCKET, "MARK": "".join(arguments[-1:])}
     command = [*forkserver.CLIENT, str(program), *arguments]
     return subprocess.Popen(command, env=variables, cwd=folder, stdout=subprocess.PIPE, text=True)
 
@@ -128,6 +132,17 @@ def test_no_process_is_left_without_the_help_of_the_server(tmp_path, serve, kill
 
     assert client.communicate()[0] == "", "all have closed their output"
     assert client.returncode == -signal.SIGKILL
+
+
+def test_a_server_works_without_pidfds_and_leaves_its_forks_the_default_signals(tmp_path, serve):
+    (tmp_path / "like_conda.py").write_text("import os; vars(os).pop('pidfd_open', None)")
+    server = serve("like_conda")
+    code = "import os, signal; print(os.getppid(), signal.set_wakeup_fd(-1), signal.getsignal(signal.SIGCHLD).name)"
+
+    client = start(tmp_path, code)
+
+    assert client.communicate()[0].split() == [str(server.pid), "-1", "SIG_DFL"]
+    assert client.returncode == 0
 
 
 def test_without_a_server_the_client_becomes_the_program(tmp_path, serve):

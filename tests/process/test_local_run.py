@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import shutil
 import signal
 import subprocess
@@ -13,9 +12,10 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from hack.kube.waiting import PATIENCE_S, wait_until
+from hack.kube.waiting import wait_until
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM, documents, federate
+from tests.unit.cli.test_supervisor import is_alive
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import load_job
@@ -65,14 +65,7 @@ def points_of(folder: Path) -> list[int]:
 
 
 def wait_for_the_end_of(pids: list[int]) -> None:
-    for pid in pids:
-        try:
-            process = os.pidfd_open(pid)
-        except ProcessLookupError:
-            continue
-        ended, _, _ = select.select([process], [], [], PATIENCE_S)
-        os.close(process)
-        assert ended, f"process {pid} is still running after the end of its run"
+    wait_until("the processes have ended with their run", lambda: not any(map(is_alive, pids)))
 
 
 def run(*arguments: object) -> subprocess.CompletedProcess[str]:
@@ -117,7 +110,7 @@ def test_without_forks_the_processes_start_as_in_pods_and_train_the_same_model(
 ) -> None:
     forked = federate(tmp_path / "forked", overrides=ONE_SITE)
     monkeypatch.delenv(SHARED_FORKSERVERS)
-    monkeypatch.delattr(os, "pidfd_open")  # as on macOS
+    monkeypatch.delattr("fcntl.F_SETSIG", raising=False)  # as on macOS
 
     plain = federate(tmp_path / "plain", overrides=ONE_SITE)
 

@@ -189,7 +189,7 @@ def _save(job: JobFile, file: Path) -> None:
     from fedward_cli.jobs.portability import cluster_warnings
     from fedward_cli.jobs.saving import save_job
 
-    typer.echo(save_job(configure_job(job, warn), file))
+    typer.echo(save_job(configure_job(job, warn, runs_here=False), file))
     for warning in cluster_warnings(job):
         warn(f"warning: {warning}")
 

@@ -61,7 +61,9 @@ def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, obje
     return {"model": {"auto": {}}, "data": {"dataset": "data"}}
 
 
-def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = None) -> JobFile:
+def configure_job(
+    job: JobFile, say: Callable[[str], None], out: Path | None = None, *, runs_here: bool = True
+) -> JobFile:
     """Return the job with explicit settings, chosen from the sites' data, in place of `model.auto`.
 
     A job that needs no automatic settings, or that has no data on this machine, is returned unchanged.
@@ -71,6 +73,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         say: called with progress messages.
         out: the run's folder. If this job was begun there, its choices stay, even where data or machine have changed.
             Only a job with a folder fetches pretrained weights.
+        runs_here: whether this machine's GPUs set the default effort and limit the memory.
 
     Raises:
         InputError: a site has no usable data, or the sites do not fit each other or the job.
@@ -86,7 +89,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         return _configured_program(job, given, found)
     has_effort = job.job.spec.model.auto.effort is not None
     nsites = len(job.data_folders())
-    cards = machine.with_room(machine.gpus(), nsites)
+    cards = machine.with_room(machine.gpus(), nsites) if runs_here else []
     limited = _within_gpu_memory(job.job, cards, nsites)
     initial = _slice_network_in(job.weights) if job.earlier is None else None
     if initial == MOBILENET_UNET and limited.spec.model.network is None:

@@ -8,7 +8,9 @@ from collections.abc import Callable, Sequence
 from fedward_autoconfig.transfers import ASSUMED_STEP_S
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.job_file import JobFile
+from fedward_protocol.classifier import architecture_of
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.model import DINOV2
 
 _SHORT_S = 600
 
@@ -42,8 +44,15 @@ def _notice(plan: Plan, cases: Sequence[int], cards: int) -> str | None:
     )
 
 
+def trains_only_a_linear_head(plan: Plan) -> bool:
+    """Return whether a built-in task trains on the features of a frozen backbone."""
+    if plan.model.network and plan.model.network.name == DINOV2:
+        return architecture_of(plan.model).is_frozen
+    return plan.model.is_probe
+
+
 def _steps_in_a_round(plan: Plan, cases: int) -> int:
-    if plan.model.is_probe or (plan.model.network and plan.model.network.args.get("trained_blocks") == 0):
+    if trains_only_a_linear_head(plan):
         return 0  # a linear head takes no step through its backbone
     training = plan.training
     return training.local_steps or (training.local_epochs or 1) * math.ceil(cases / training.batch_size)

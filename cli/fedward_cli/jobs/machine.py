@@ -9,21 +9,24 @@ import os
 import shutil
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from fedward_imaging.cpu import cores as cores
 from fedward_protocol.plan import Plan
+from fedward_protocol.quantities import GPU_MEMORY_BYTES, read_variable
 
 VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES"
 _DRIVERS = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 """The device files of the NVIDIA, WSL and AMD drivers. If none exists, the slow import of torch is skipped."""
 _EXAMINE = """
 import json
-from fedward_imaging.gpu_check import examine, usable_memory
-print(json.dumps(examine() | {"sizes": usable_memory()}))
+from fedward_imaging.gpu_check import describe_cards, examine, usable_memory
+print(json.dumps(examine() | {"sizes": usable_memory(), "cards": describe_cards()}))
 """
 _CUDA_12 = (
     "pip install --force-reinstall 'torch>=2.10,<2.14' torchvision --index-url https://download.pytorch.org/whl/cu126"
@@ -44,17 +47,12 @@ _RECORDS_NBYTES = 2**20
 
 @dataclass(frozen=True, slots=True)
 class Gpu:
-    """A card: its entry in CUDA_VISIBLE_DEVICES, and its free memory."""
+    """A card: its entry in CUDA_VISIBLE_DEVICES, its free memory, its model, and its type for mixed precision."""
 
     name: str
     nbytes: int
-
-
-def cores() -> int:
-    """Return the number of cores that this process may use; Slurm and taskset allow fewer than there are."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
+    card: str = "GPU"
+    precision: str = "float16"
 
 
 @functools.cache
@@ -85,7 +83,8 @@ def gpu_warning(*, has_script: bool = False) -> str | None:
         effect = "a script that trains on it will probably fail"
     return (
         f"PyTorch cannot use the GPU, so {effect}: {report['problem']}. With a driver before 580, or a V100 or older, "
-        f"run: {_CUDA_12}. To train on the CPU, set {VISIBLE_GPUS}=-1"
+        f"run `make setup TORCH_BUILD=cuda12` in a clone, or else: {_CUDA_12}. "
+        f"To train on the CPU, set {VISIBLE_GPUS}=-1"
     )
 
 
@@ -95,7 +94,12 @@ def gpus() -> tuple[Gpu, ...]:
     sizes = _examine()["sizes"]
     visible = os.environ.get(VISIBLE_GPUS)
     names = visible.split(",") if visible else map(str, range(len(sizes)))
-    return tuple(Gpu(name.strip(), size) for name, size in zip(names, sizes, strict=False) if size)
+    found = []
+    for name, size, card in zip(names, sizes, _examine().get("cards") or [{}] * len(sizes), strict=False):
+        details = (card["card"], card["precision"]) if card else ()
+        if size:
+            found.append(Gpu(name.strip(), size, *details))
+    return tuple(found)
 
 
 def memory_share(cards: Sequence[Gpu], nsites: int) -> int:
@@ -133,6 +137,39 @@ def visible_gpus(plan: Plan) -> dict[str, str]:
     if script := plan.model.script:  # it may use a card without PyTorch, and its need for memory is unknown
         return share_gpus(gpus(), plan.sites, script.processes)
     return share_gpus(with_room(gpus(), len(plan.sites)), plan.sites) or dict.fromkeys(plan.sites, "")
+
+
+def site_cards(plan: Plan) -> dict[str, Gpu]:
+    """Return the card on which each site of a local run computes. Sites without a card are left out."""
+    by_name = {card.name: card for card in gpus()}
+    return {site: by_name[names.partition(",")[0]] for site, names in visible_gpus(plan).items() if names}
+
+
+def memory_limits(plan: Plan) -> dict[str, int]:
+    """Return the most bytes that each site may allocate on its card.
+
+    A site that has a card to itself needs no limit. A script has none, because it sets up its own device.
+    """
+    cards = {} if plan.model.script else site_cards(plan)
+    if given := read_variable(GPU_MEMORY_BYTES):
+        return dict.fromkeys(cards, given)
+    nsites = Counter(cards.values())
+    return {site: card.nbytes // nsites[card] - _CONTEXT_NBYTES for site, card in cards.items() if nsites[card] > 1}
+
+
+def gpu_variables(plan: Plan) -> dict[str, dict[str, str]]:
+    """Return, by site, the environment variables that select its card and hold it to its share."""
+    variables: dict[str, dict[str, str]] = {site: {} for site in plan.sites}
+    for site, names in visible_gpus(plan).items():
+        variables[site][VISIBLE_GPUS] = names
+    for site, limit in memory_limits(plan).items():
+        variables[site][GPU_MEMORY_BYTES] = str(limit)
+    return variables
+
+
+def site_threads(plan: Plan) -> int:
+    """Return the number of threads of each site. Local sites train at the same time."""
+    return max(1, cores() // len(plan.training_sites))
 
 
 def share_gpus(cards: Sequence[Gpu], sites: Sequence[str], processes: int = 1) -> dict[str, str]:

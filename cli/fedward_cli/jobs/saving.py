@@ -46,7 +46,9 @@ def _conditions(job: JobFile) -> Iterator[str]:
     spec = job.job.spec
     yield f'Each hospital must offer a data set "{spec.data.dataset}"; name another with --set data.dataset=NAME.'
     if job.configuration:
-        yield "The file contains the choices for these folders and this machine; for GPUs, save it with --effort full."
+        auto = job.configuration.given.get("model", {}).get("auto")
+        advice = "" if auto is None or auto.get("effort") == "full" else "; for GPUs, save it with --effort full"
+        yield f"The file contains the choices for these folders{advice}."
     findings = job.site_data.unsolved(spec.training, spec.data.modalities) if job.site_data else []
     yield from (f"warning: {finding}" for finding in findings)
     yield from (f"warning: {each}" for each in job.cautions())

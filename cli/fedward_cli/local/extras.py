@@ -11,7 +11,7 @@ from pathlib import Path
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.synthetic import is_synthetic
 from fedward_cli.folders.trained_model import data_folders_of
-from fedward_cli.jobs.machine import VISIBLE_GPUS, cores, visible_gpus
+from fedward_cli.jobs.machine import cores, gpu_variables
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
 from fedward_cli.records import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
@@ -31,12 +31,10 @@ def trainer(
 
     A failure is reported through `say` and not raised, because the run has already delivered its model.
     """
-    gpus = itertools.cycle(visible_gpus(folder.read_plan()).values())
+    gpus = itertools.cycle(gpu_variables(folder.read_plan()).values())
 
     async def train(name: str, threads: int, *arguments: str) -> bool:
-        variables = environment(threads) | cohort_variables(folder)
-        if (visible := next(gpus, None)) is not None:
-            variables[VISIBLE_GPUS] = visible
+        variables = environment(threads) | cohort_variables(folder) | next(gpus)
         command = Command(name, (*TRAINER, *arguments), folder.log(name), variables)
         if await supervisor.keep(forked(command, forkserver), final=range(256)) == 0:
             return True

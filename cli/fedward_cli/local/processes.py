@@ -89,8 +89,8 @@ class Commands:
 
     def __init__(self, folder: Folder, attempt: Attempt, addresses: Addresses, forkserver: Path | None = None) -> None:
         self._folder, self._attempt, self._addresses = folder, attempt, addresses
-        self._threads = max(1, machine.cores() // len(attempt.plan.training_sites))
-        self._gpus = machine.visible_gpus(attempt.plan)
+        self._threads = machine.site_threads(attempt.plan)
+        self._gpus = machine.gpu_variables(attempt.plan)
         self._modules = preloaded(attempt.plan)
         self.programs_socket = _socket_for(self._modules, forkserver)
         self._services_socket = _socket_for(SERVICES, forkserver and forkserver.with_name("services"))
@@ -116,7 +116,7 @@ class Commands:
         folder = self._folder
         weights = ("--weights", str(folder.weights)) if self._attempt.plan.model.initial else ()
         arguments = ("--plan", str(folder.plan), "--out", str(folder.initial), *weights)
-        command = self._training("initialise", "initialise", *arguments, gpus="")
+        command = self._training("initialise", "initialise", *arguments, gpus={machine.VISIBLE_GPUS: ""})
         return replace(command, environment={**command.environment, tensor_roles.VARIABLE: str(folder.tensor_roles)})
 
     def aggregator(self) -> Command:
@@ -154,12 +154,11 @@ class Commands:
         argv = _through(self._services_socket, (sys.executable, *arguments))
         return Command(name, argv, self._folder.log(name), environment(1))
 
-    def _training(self, name: str, *arguments: str, gpus: str | None = None) -> Command:
+    def _training(self, name: str, *arguments: str, gpus: Mapping[str, str] | None = None) -> Command:
         termination_log = self._folder.termination_log(name)
         termination_log.write_text("")  # of an earlier attempt
         variables = environment(self._threads) | {TERMINATION_LOG: str(termination_log)}
-        if gpus is not None:
-            variables[machine.VISIBLE_GPUS] = gpus
+        variables.update(gpus or {})
         if self.programs_socket is not None:
             variables[forkserver.VARIABLE] = str(self.programs_socket)
         argv = _through(self._services_socket, (*TRAINER, *arguments))

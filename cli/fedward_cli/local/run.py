@@ -29,7 +29,7 @@ from fedward_cli.jobs.machine import disk_shortage, gpu_shortage, gpu_warning
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
-from fedward_cli.local import extras
+from fedward_cli.local import devices, extras
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
@@ -212,6 +212,7 @@ class _Run:
     """Why a site can no longer take part, by its name."""
     refusals: dict[str, int] = field(default_factory=dict)
     is_synthetic: bool = False
+    devices: tuple[str, ...] = ()
     forkserver: Path | None = None
     """The socket of the fork server that has imported torch, once it runs. Baselines and examples use it too."""
 
@@ -252,6 +253,7 @@ class _Run:
                 result = mark_if_outdated(before, self.folder, self.job.data_folders())
             else:
                 self.is_synthetic = has_synthetic_data(self.job)
+                self.devices = devices.of_all_attempts(self.folder, self.attempt.plan)
                 self._announce()
                 self.tensorboard = TensorBoard(self.folder.out, self.attempt.plan.evaluation.metric)
                 self.tensorboard.write(self.history.records, read_closed(self.folder.out))
@@ -273,6 +275,7 @@ class _Run:
         say(f"{plan.job.name}{again}: {work} at {listed(names)}{scans}")
         if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
             say(f"configured automatically: {plan.model.network.name}, {commands.settings(plan)}")
+        say(devices.announcement(plan))
         if self.job.inherited:
             say(f"taken from model.initial: {', '.join(self.job.inherited)}")
         if warning := direction_warning(plan.evaluation, plan.data.regions):
@@ -515,7 +518,8 @@ class _Run:
         if ending.state == "Completed":
             result = with_delivered_file(result, self.folder, self.attempt.plan)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)
-        return write_result(self.folder.out, result.model_copy(update={"synthetic": self.is_synthetic}))
+        local_facts = {"synthetic": self.is_synthetic, "devices": self.devices}
+        return write_result(self.folder.out, result.model_copy(update=local_facts))
 
 
 async def _cancel_when(stop: threading.Event, working: asyncio.Future[Result]) -> None:

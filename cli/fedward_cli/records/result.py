@@ -272,6 +272,8 @@ class Result(Record):
     """Whether the job ran on a cluster."""
     synthetic: bool = False
     """Whether all scans are those of `fedward phantom`. Only a local run records it."""
+    devices: tuple[str, ...] = ()
+    """What has computed in any attempt, such as "Tesla T4 in float16". Only a local run records it."""
     software: str = ""
     plan_digest: str = ""
     started_at: Moment

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import logging
 import os
-import sys
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from pathlib import Path
 
 import torch
 
+from fedward_imaging.cpu import cores
+from fedward_imaging.cpu import cpu_has_bfloat16 as cpu_has_bfloat16
+from fedward_imaging.cpu import thread_count as thread_count
+from fedward_protocol.quantities import GPU_MEMORY_BYTES, read_variable
+
 _DRIVERS = ("/dev/nvidiactl", "/dev/kfd")
 """Device files of NVIDIA's and AMD's drivers."""
-_QUOTA = Path("/sys/fs/cgroup/cpu.max")
 
 _log = logging.getLogger(__name__)
 
 
 def prepare_device() -> tuple[torch.device, int]:
     """Choose a GPU if there is one, and set torch up for it.
+
+    If FEDWARD_GPU_MEMORY_BYTES is set, torch allocates no more than that on the GPU.
 
     Returns:
         The device, and the number of threads.
@@ -33,13 +37,15 @@ def prepare_device() -> tuple[torch.device, int]:
             allocated,
             torch.version.cuda or "(this PyTorch has none: the image is built for CPUs)",
         )
+    if device.type == "cuda" and (limit := read_variable(GPU_MEMORY_BYTES)):
+        _, total = torch.cuda.mem_get_info(device)
+        torch.cuda.set_per_process_memory_fraction(min(1.0, limit / total))
     return device, set_up(device)
 
 
 def set_up(device: torch.device) -> int:
     """Set torch's threads and algorithms for a device, and return the number of threads."""
-    quota = _QUOTA.read_text() if _QUOTA.is_file() else ""
-    threads = thread_count(os.environ, _allowed_cores(), quota)
+    threads = cores()
     torch.set_num_threads(threads)
     choose_algorithms(device)
     return threads
@@ -63,13 +69,6 @@ def _is_mig_slice(device: torch.device) -> bool:
     return torch.cuda.is_available() and "MIG" in torch.cuda.get_device_name(device).split()
 
 
-def _allowed_cores() -> int:
-    cores = os.cpu_count() or 1
-    if sys.platform == "linux":
-        cores = len(os.sched_getaffinity(0))
-    return cores
-
-
 def half_precision(device: torch.device) -> torch.dtype | None:
     """Return the type for mixed precision, in training and inference alike; None on a CPU.
 
@@ -77,7 +76,9 @@ def half_precision(device: torch.device) -> torch.dtype | None:
     """
     if device.type != "cuda":
         return None
-    return torch.bfloat16 if torch.cuda.is_bf16_supported(including_emulation=False) else torch.float16
+    # torch answers for its current card, and a machine's cards may differ.
+    with nullcontext() if device.index is None else torch.cuda.device(device):
+        return torch.bfloat16 if torch.cuda.is_bf16_supported(including_emulation=False) else torch.float16
 
 
 def mixed_precision(device: torch.device, half: torch.dtype | None) -> AbstractContextManager[object]:
@@ -89,16 +90,9 @@ def free_gpu_memory(device: torch.device) -> int:
     """Return the bytes that this process can still use on a GPU, with those that torch has cached; 0 on a CPU."""
     if device.type != "cuda":
         return 0
-    free, _ = torch.cuda.mem_get_info(device)
-    return free + torch.cuda.memory_reserved(device) - torch.cuda.memory_allocated(device)
-
-
-def cpu_has_bfloat16() -> bool:
-    """Return whether this CPU computes in bfloat16. Others emulate it, which is slower than single precision."""
-    try:
-        return "avx512_bf16" in Path("/proc/cpuinfo").read_text().split()
-    except OSError:
-        return False
+    free, total = torch.cuda.mem_get_info(device)
+    limit = int(total * torch.cuda.get_per_process_memory_fraction(device.index))
+    return min(limit, free + torch.cuda.memory_reserved(device)) - torch.cuda.memory_allocated(device)
 
 
 def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool]) -> str | None:
@@ -115,20 +109,3 @@ def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool])
     if named not in ("", "void", "none", "all"):
         return f"NVIDIA_VISIBLE_DEVICES={named}"
     return next((node for node in _DRIVERS if exists(node)), None)
-
-
-def thread_count(environment: Mapping[str, str], cores: int, quota: str) -> int:
-    """Return the number of threads; torch by itself counts the machine's cores, not the container's.
-
-    Args:
-        environment: the environment variables, of which OMP_NUM_THREADS takes precedence.
-        cores: CPUs that this process may be scheduled on.
-        quota: contents of the control group's cpu.max ("max 100000" or "250000 100000"), or nothing.
-    """
-    wanted = environment.get("OMP_NUM_THREADS", "")
-    if wanted.isdigit() and int(wanted) > 0:
-        return int(wanted)
-    limit, _, period = quota.strip().partition(" ")
-    if limit.isdigit() and period.isdigit():
-        return max(1, min(cores, int(limit) // int(period)))
-    return max(1, cores)

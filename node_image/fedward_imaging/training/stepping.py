@@ -9,7 +9,8 @@ from typing import Any
 
 import torch
 
-from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
+from fedward_imaging.training.device import half_precision, mixed_precision
+from fedward_imaging.training.number_format import SINGLE, training_format
 from fedward_imaging.training.layers import trained_parameters
 from fedward_imaging.training.muon import Muon, hidden_kernels
 from fedward_protocol.plan import Training
@@ -41,14 +42,9 @@ class Precision:
     def of(cls, network: torch.nn.Module, training: Training) -> Precision:
         """Choose the precision for training a network: mixed if `training` and its device allow it, or else single."""
         device = next(network.parameters()).device
-        if not training.amp:
-            return cls(device, None)
-        if device.type == "cpu" and training.cpu_amp and cpu_has_bfloat16():
-            return cls(device, torch.bfloat16)
         half = half_precision(device)
-        if training.differential_privacy and half == torch.float16:
-            half = None  # its gradients need scaling, which would defeat their clipping
-        return cls(device, half)
+        name = training_format(training, None if half is None else str(half).removeprefix("torch."))
+        return cls(device, None if name == SINGLE else getattr(torch, name))
 
     def autocast(self) -> AbstractContextManager[object]:
         """Return the autocast context in which the network's forward pass runs at this precision."""

@@ -16,6 +16,7 @@ from fedward_cli.jobs import machine
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.duration import announce_duration
 from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.devices import announcement
 
 GIB = 2**30
 
@@ -29,7 +30,8 @@ def install_cards(monkeypatch):
         machine.gpus.cache_clear()
 
     def install(sizes):
-        report = json.dumps({"sizes": sizes, "problem": None if all(sizes) else "no kernel image"})
+        cards = [{"card": "Tesla T4", "precision": "float16"} if size else {} for size in sizes]
+        report = json.dumps({"sizes": sizes, "cards": cards, "problem": None if all(sizes) else "no kernel image"})
         monkeypatch.delenv(machine.VISIBLE_GPUS, raising=False)
         monkeypatch.setattr(machine, "_DRIVERS", ["/dev/null"])
         monkeypatch.setattr(machine, "_EXAMINE", f"print({report!r})")
@@ -91,6 +93,41 @@ def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(
     assert sum("the effort is quick" in line for line in lines) == 1
     with pytest.raises(InputError, match="fits the memory"):
         configure("model.auto.effort=full")
+
+
+def test_a_saved_job_does_not_depend_on_this_machines_card(install_cards, command, tmp_path):
+    sites.site(tmp_path / "north")
+
+    def saved(free, *options):
+        install_cards(free)
+        command("run", f"--site=north={tmp_path}/north", *options, "--save", tmp_path / "job.yaml")
+        return (tmp_path / "job.yaml").read_text()
+
+    assert saved([8 * GIB]) == saved([])
+    assert saved([GIB], "--effort=full") == saved([], "--effort=full")
+
+
+def test_only_sites_that_share_a_card_are_held_to_a_part_of_it(install_cards):
+    install_cards([6 * GIB, 8 * GIB])
+    plan = models.organ_plan().model_copy(update={"sites": ("a", "b", "c")})
+    shared = {"CUDA_VISIBLE_DEVICES": "0,1", "FEDWARD_GPU_MEMORY_BYTES": str(5 * GIB // 2)}
+    assert machine.gpu_variables(plan) == {"a": shared, "b": {"CUDA_VISIBLE_DEVICES": "1,0"}, "c": shared}
+    assert "2.5 GiB" in announcement(plan)
+
+
+@pytest.mark.parametrize(
+    ("free", "training", "expected"),
+    [
+        ([], {}, "CPU in float32"),
+        ([GIB // 2], {}, "CPU in float32"),
+        ([8 * GIB], {}, "Tesla T4 in float16"),
+        ([8 * GIB], {"amp": False}, "Tesla T4 in float32"),
+        ([8 * GIB], {"differentialPrivacy": {"noiseMultiplier": 2}}, "Tesla T4 in float32"),
+    ],
+)
+def test_a_run_names_its_device_and_precision(free, training, expected, install_cards):
+    install_cards(free)
+    assert expected in announcement(models.organ_plan(**training))
 
 
 def test_each_site_leaves_room_for_its_cuda_context():

@@ -44,13 +44,43 @@ def test_the_first_model_is_created_without_a_gpu(tmp_path, documents):
 
 
 @pytest.mark.skipif(not hasattr(os, "sched_setaffinity"), reason="needs Linux")
-def test_only_allowed_cores_count():
+def test_only_allowed_cores_count(monkeypatch):
+    monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     allowed = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(allowed)})
     try:
         assert cores() == 1
     finally:
         os.sched_setaffinity(0, allowed)
+
+
+@pytest.mark.parametrize(
+    ("groups", "files", "expected"),
+    [
+        ("0::/", {"cpu.max": "400000 100000"}, 4),
+        ("0::/users/ann", {"users/cpu.max": "300000 100000", "users/ann/cpu.max": "max 100000"}, 3),
+        ("0::/users/ann", {"users/bob/cpu.max": "100000 100000"}, 64),
+        ("3:cpu,cpuacct:/docker/1", {"cpu/cpu.cfs_quota_us": "250000", "cpu/cpu.cfs_period_us": "50000"}, 5),
+        ("3:cpu,cpuacct:/", {"cpu/cpu.cfs_quota_us": "-1", "cpu/cpu.cfs_period_us": "100000"}, 64),
+    ],
+)
+def test_the_tightest_quota_limits_the_cores(groups, files, expected, tmp_path, monkeypatch):
+    monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(64), raising=False)
+    contents = {tmp_path / "sys/fs/cgroup" / name: text for name, text in files.items()}
+    for path, text in (contents | {tmp_path / "proc/self/cgroup": groups}).items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(f"{text}\n")
+    assert cores(tmp_path) == expected
+
+
+def test_sites_divide_the_threads_that_the_user_allows(tmp_path, documents, monkeypatch):
+    folder = Folder(tmp_path / "out")
+    folder.make()
+    attempt = begin(folder, documents)
+    monkeypatch.setenv("OMP_NUM_THREADS", str(7 * len(attempt.plan.sites)))
+    commands = Commands(folder, attempt, Addresses("", {"north": ""}, {}))
+    assert commands.trainer("north", tmp_path).environment["OMP_NUM_THREADS"] == "7"
 
 
 def test_a_disk_without_room_for_an_update_is_full(tmp_path):

@@ -14,6 +14,7 @@ from fedward_protocol.wire import federation_pb2 as pb
     [
         ({"OMP_NUM_THREADS": "3"}, 8, "100000 100000", 3),
         ({"OMP_NUM_THREADS": "x"}, 8, "", 8),
+        ({"OMP_NUM_THREADS": "4,2"}, 8, "", 4),
         ({}, 64, "250000 100000", 2),
         ({}, 64, "50000 100000", 1),
         ({}, 4, "max 100000", 4),
