@@ -1,5 +1,4 @@
 # Everything runs in .venv, which `make setup` fills from the locked, hashed requirements.
-PYTHON ?= python3
 SLOWEST ?= 0
 # tests/conftest.py counts them from cores and memory.
 WORKERS ?= auto
@@ -30,30 +29,20 @@ unexport PYTHONDONTWRITEBYTECODE
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
-define create_environment
-	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Fedward needs Python 3.11 or newer; name one with: make PYTHON=python3.12 ...")'
-	@test -x $(BIN)/uv || echo "Setting up $(VENV): about 3 GB to download, most of it torch; once"
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r $(REQUIREMENTS)/bootstrap.txt
-endef
-INSTALL := $(BIN)/uv pip install --quiet --python $(BIN)/python
+# The script also reads PYTHON, TORCH_BUILD and TORCH_INDEX.
+SET_UP := COMPILE='$(COMPILE)' scripts/set_up.sh $(VENV)
+# A finished environment is set up again if its Python was removed, or if it lacks the requested build of torch.
+LOST_PYTHON := $(if $(realpath $(BIN)/python),,yes)
+OTHER_TORCH := $(if $(TORCH_BUILD),$(filter-out $(shell scripts/set_up.sh $(VENV) torch),$(TORCH_BUILD)))
+ifneq ($(LOST_PYTHON)$(OTHER_TORCH),)
+.PHONY: $(READY) $(DEMO_READY)
+endif
 
 setup: $(READY) ## the virtual environment, with every part of Fedward and the developer tools
 $(READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(REQUIREMENTS)/dev.txt
-	$(create_environment)
-	@$(BIN)/uv pip sync --quiet $(COMPILE) --python $(BIN)/python --require-hashes $(REQUIREMENTS)/dev.txt
-	@# rt-utils installs its own tests under this name, where they would hide ours.
-	@rm -rf $(VENV)/lib/python*/site-packages/tests
-	@$(INSTALL) --no-deps --no-build-isolation --editable .
-	@touch $@ $(DEMO_READY)
-
-# A part of what `setup` installs, in the same versions, so either can follow the other.
+	@$(SET_UP) dev
 $(DEMO_READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(DEMO_LOCKS)
-	$(create_environment)
-	@$(INSTALL) $(COMPILE) --require-hashes $(addprefix -r ,$(DEMO_LOCKS))
-	@sed -n '/^editables==/,/[^\\]$$/p' $(REQUIREMENTS)/dev.txt | $(INSTALL) --require-hashes -r -
-	@$(INSTALL) --no-deps --no-build-isolation --editable .
-	@touch $@
+	@$(SET_UP) demo
 
 demo: $(DEMO_READY) ## four simulated hospitals train one model on synthetic MRI, and compare it with training alone
 	@$(BIN)/fedward phantom --realistic data/synthetic-mri

@@ -67,3 +67,20 @@ jobs:
           df -h
           kubectl get pods,events --all-namespaces -o wide
           .venv/bin/fedward doctor
+
+  # This job has never run. Once it has passed, remove continue-on-error, so that it can hold back a release.
+  macos:
+    runs-on: macos-15
+    continue-on-error: true
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1  # v7.0.1
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Run the README's commands
+        run: |
+          brew install python@3.13
+          unset CI
+          make demo
+          make test

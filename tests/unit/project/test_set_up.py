@@ -1,0 +1,132 @@
+"""`make setup` with real environments, pip and uv, in a project whose packages are empty and lie in a folder."""
+
+import hashlib
+import os
+import shutil
+import subprocess
+import sys
+import zipfile
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+PROJECT = """
+[build-system]
+requires = []
+build-backend = "backend"
+backend-path = ["."]
+
+[project]
+name = "toy"
+version = "1"
+requires-python = ">=3.11,<3.15"
+"""
+BACKEND = """
+import os, shutil
+
+def build_editable(folder, *_):
+    return os.path.basename(shutil.copy("toy-1-py3-none-any.whl", folder))
+"""
+
+
+def write_wheel(folder, name, version, script=None):
+    """Write a wheel with one empty module, and return its entry for a lock."""
+    stem = f"{name.replace('-', '_')}-{version}"
+    path = folder / f"{stem}-py3-none-any.whl"
+    folder.mkdir(parents=True, exist_ok=True)
+    with zipfile.ZipFile(path, "w") as wheel:
+        wheel.writestr(f"{name}.py", "")
+        if script:
+            wheel.write(script, f"{stem}.data/scripts/{name}")
+        wheel.writestr(f"{stem}.dist-info/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
+        wheel.writestr(f"{stem}.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        record = f"{stem}.dist-info/RECORD"
+        wheel.writestr(record, "".join(f"{each},,\n" for each in [*wheel.namelist(), record]))
+    (folder / "index.html").write_text(f'<a href="{path.name}">{path.name}</a>')
+    return f"{name}=={version} \\\n    --hash=sha256:{hashlib.sha256(path.read_bytes()).hexdigest()}\n"
+
+
+def write_program(path, line):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{line}\n")
+    path.chmod(0o755)
+    return path
+
+
+@pytest.fixture
+def make(tmp_path):
+    """Return a function that runs `make setup` on a machine whose python3 is unsupported, and returns its output."""
+    locks = tmp_path / "scripts/requirements"
+    locks.mkdir(parents=True)
+    for name in ("Makefile", "scripts/set_up.sh"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    (tmp_path / "pyproject.toml").write_text(PROJECT)
+    (tmp_path / "backend.py").write_text(BACKEND)
+    write_wheel(tmp_path, "toy", "1")
+    index = tmp_path / "index"
+    uv = write_program(tmp_path / "uv", f'exec "{sys.prefix}/bin/uv" "$@"')
+    (locks / "bootstrap.txt").write_text(write_wheel(index / "uv", "uv", "1", uv))
+    names = ("numpy", "nvidia-cublas", "torch", "torchvision")
+    (locks / "dev.txt").write_text("".join(write_wheel(index / name, name, "2") for name in names))
+    write_program(tmp_path / "bin/python3", "exit 1")
+    write_program(tmp_path / "bin/python3.14", f'exec "{sys.executable}" "$@"')
+    variables = {
+        "PATH": f"{tmp_path}/bin:{os.environ['PATH']}",
+        "HOME": str(tmp_path),
+        "PIP_CONFIG_FILE": os.devnull,
+        "PIP_INDEX_URL": index.as_uri(),
+        "UV_NO_CONFIG": "1",
+        "UV_DEFAULT_INDEX": index.as_uri(),
+        "TORCH_INDEX": (tmp_path / "pytorch").as_uri(),
+    }
+
+    def make(*arguments, fails=False):
+        command = ["make", "setup", "COMPILE=", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+        assert bool(done.returncode) == fails, done.stderr
+        return done.stdout + done.stderr
+
+    return make
+
+
+@pytest.mark.parametrize(("setting", "remedy"), [("PYTHON=python3", "3.11 to 3.14"), ("TORCH_BUILD=gpu", "cuda12")])
+def test_a_wrong_setting_is_refused_before_anything_is_created(setting, remedy, make, tmp_path):
+    assert remedy in make(setting, fails=True)
+    assert not (tmp_path / ".venv").exists()
+
+
+@pytest.mark.extended
+def test_the_set_up_repairs_itself_and_keeps_the_chosen_torch(make, tmp_path):
+    venv = tmp_path / ".venv"
+
+    def of_torch():
+        found = {each.stem for each in venv.glob("lib/*/site-packages/*.dist-info")}
+        return {each for each in found if each.startswith(("torch-", "nvidia"))}
+
+    # An unsupported Python has left an environment, and PyTorch's index does not answer.
+    write_program(venv / "bin/python", "exit 1")
+    (venv / "pyvenv.cfg").touch()
+    assert "TORCH_INDEX" in make("TORCH_BUILD=cpu", fails=True)
+    (module,) = venv.glob("lib/*/site-packages/numpy.py")
+    module.unlink()
+    make()
+    assert module.exists()
+    assert of_torch() == {"torch-2", "nvidia_cublas-2"}
+
+    for name in ("torch", "torchvision"):
+        write_wheel(tmp_path / "pytorch" / name, name, "2+cpu")
+    make("TORCH_BUILD=cpu")
+    make("TORCH_BUILD=cpu", "--question")
+    make("--always-make")
+    assert of_torch() == {"torch-2+cpu"}
+
+    write_wheel(tmp_path / "own", "torch", "1+cu126")
+    write_wheel(tmp_path / "own", "nvidia-cublas-cu12", "1")
+    install = [venv / "bin/uv", "pip", "install", "--no-index", "--no-cache", f"--python={venv}"]
+    subprocess.run([*install, *tmp_path.glob("own/*.whl")], check=True)
+    make("--always-make")
+    assert of_torch() == {"torch-1+cu126", "nvidia_cublas_cu12-1"}
+
+    make("TORCH_BUILD=default")
+    assert of_torch() == {"torch-2", "nvidia_cublas-2"}
