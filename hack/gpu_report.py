@@ -35,6 +35,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument("--cpu", action="store_true", help="rehearse on the CPU, with a tiny benchmark")
     options, for_pytest = parser.parse_known_args()
+    os.environ["FEDWARD_TEST_GPU"] = "1"  # other tests see no card
     if options.cpu:
         os.environ.update(FEDWARD_TEST_DEVICE="cpu", CUDA_VISIBLE_DEVICES="")
     first = Part(["A rehearsal on the CPU. It shows nothing about a GPU."], True) if options.cpu else check_cards()

@@ -13,7 +13,8 @@ def device():
         return torch.device("cpu")
     if not torch.cuda.is_available():
         pytest.skip("needs a GPU: run `make gpu` on a machine with one")
-    torch.cuda.reset_peak_memory_stats()
+    torch.cuda.init()
+    torch.backends.cudnn.allow_tf32 = False  # as in the built-in tasks
     return torch.device("cuda")
 
 
@@ -33,5 +34,5 @@ def has_computed(device):
 
     if device.type != "cuda":
         return lambda: True
-    before = torch.cuda.memory_allocated()
-    return lambda: torch.cuda.max_memory_allocated() > before
+    before = torch.cuda.memory_stats()["allocation.all.allocated"]
+    return lambda: torch.cuda.memory_stats()["allocation.all.allocated"] > before

@@ -1,5 +1,6 @@
-"""Training and prediction on a real GPU: `make gpu`."""
+"""Training and prediction on a GPU: `make gpu`."""
 
+import gc
 import json
 import math
 import os
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from hack import pretend_gpu
 from safetensors.numpy import load_file
 from tests.unit.cli import trained_models as models
 from tests.unit.node.trainer import program_agent as agent
@@ -31,9 +33,11 @@ def python(*arguments, **variables):
 
 
 def test_the_check_names_card_and_precision(cuda):
-    first, *_ = json.loads(python("-m", "fedward_node.trainer", "gpu"))["gpus"]
-    assert first["card"] == cuda.get_device_name(0)
-    assert first["precision"] == ("bfloat16" if cuda.get_device_capability(0) >= (8, 0) else "float16")
+    cards = json.loads(python("-m", "fedward_node.trainer", "gpu"))["gpus"]
+    assert len(cards) == cuda.device_count()
+    for index, each in enumerate(cards):
+        assert each["card"] == cuda.get_device_name(index)
+        assert each["precision"] == ("bfloat16" if cuda.get_device_capability(index) >= (8, 0) else "float16")
 
 
 def test_a_full_gpu_is_recognised(cuda):
@@ -49,7 +53,7 @@ def test_batches_that_are_copied_ahead_arrive_whole_while_the_device_is_busy(dev
 
     from fedward_imaging.training.transfer import copy_ahead
 
-    side = 4096 if device.type == "cuda" else 64
+    side = 4096 if device.type == "cuda" and pretend_gpu.CARDS not in os.environ else 64
     load = torch.ones(side, side, device=device)
     batches = ((number, [torch.full((side, side), number)]) for number in range(20))
     errors = []
@@ -104,6 +108,7 @@ def test_float32_keeps_its_digits(device):
 
     from fedward_imaging.training.device import prepare_device
 
+    torch.backends.cudnn.allow_tf32 = True  # the default
     prepare_device()
     pictures, kernel = torch.randn(8, 64, 32, 32), torch.randn(64, 64, 3, 3)
     expected = conv2d(pictures.double(), kernel.double())
@@ -119,11 +124,35 @@ def test_a_local_run_counts_only_the_free_memory(cuda):
     assert 0 < free < cuda.get_device_properties(0).total_memory - held.nbytes
 
 
+def test_a_site_stays_within_its_share_while_it_scores_a_larger_scan(cuda, monkeypatch, request):
+    import torch
+
+    from fedward_imaging.segmentation.inference import predict
+    from fedward_imaging.segmentation.networks import build_network
+    from fedward_imaging.training.device import free_gpu_memory, prepare_device
+
+    plan = models.organ_plan(patch=[64, 64, 64])
+    network = build_network(plan).cuda()
+    image = torch.ones(1, 160, 160, 256)  # its logits take at least 100 MiB
+    gc.collect()
+    cuda.empty_cache()
+    cuda.reset_peak_memory_stats()
+    share = cuda.memory_reserved() + 96 * 2**20
+    monkeypatch.setenv("FEDWARD_GPU_MEMORY_BYTES", str(share))
+    request.addfinalizer(lambda: cuda.set_per_process_memory_fraction(1.0))
+
+    device, _ = prepare_device()
+
+    assert predict(network, image, plan).shape[1:] == image.shape[1:]
+    assert cuda.max_memory_reserved() <= share
+    assert 0 < free_gpu_memory(device) <= share
+
+
 def test_predict_changes_to_the_cpu_when_the_card_is_full(cuda, tmp_path):
     data = models.organ_dataset(tmp_path / "data")
-    plan = models.organ_plan(values=models.VALUES, patch=[256, 256, 256])
+    plan = models.organ_plan(values=models.VALUES, patch=[160, 160, 160])
     run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
-    share = 2**26 / cuda.get_device_properties(0).total_memory  # enough for the check, but not for a window
+    share = 2**25 / cuda.get_device_properties(0).total_memory  # enough for the check, but not for a window
     code = f"import sys, torch; sys.stderr = sys.stdout; torch.cuda.set_per_process_memory_fraction({share})"
     code += "; from fedward_cli.main import main; main()"
 

@@ -10,9 +10,9 @@ from typing import Any
 import torch
 
 from fedward_imaging.training.device import half_precision, mixed_precision
-from fedward_imaging.training.number_format import SINGLE, training_format
 from fedward_imaging.training.layers import trained_parameters
 from fedward_imaging.training.muon import Muon, hidden_kernels
+from fedward_imaging.training.number_format import SINGLE, training_format
 from fedward_protocol.plan import Training
 from fedward_protocol.reasons import Reason, RefusedError
 

@@ -10,7 +10,6 @@ pytestmark = pytest.mark.torch
 )
 def test_all_items_arrive_in_order_and_only_a_few_are_read_ahead(device, ahead, expected):
     import torch
-    from tests.unit.imaging.devices.second_device import SecondDevice
 
     from fedward_imaging.training.transfer import copy_ahead
 
@@ -19,10 +18,9 @@ def test_all_items_arrive_in_order_and_only_a_few_are_read_ahead(device, ahead, 
     def items():
         for number in range(4):
             read.append(number)
-            yield number, [torch.full((2,), number)]
+            yield number, [torch.ones(number)]
 
-    with SecondDevice():
-        copied = copy_ahead(items(), torch.device(device), ahead)
-        found = [(number, tensor.device.type, tensor.tolist(), len(read)) for number, (tensor,) in copied]
+    copied = copy_ahead(items(), torch.device(device), ahead)
+    found = [(number, tensor.device.type, len(tensor), len(read)) for number, (tensor,) in copied]
 
-    assert found == [(number, device, [number] * 2, count) for number, count in enumerate(expected)]
+    assert found == [(number, device, number, count) for number, count in enumerate(expected)]

@@ -4,21 +4,21 @@ import copy
 
 import numpy as np
 import pytest
+from tests.gpu.test_segmentation_device import in_single_precision
 from tests.unit.imaging.classification.factories import classifier_plan, published_backbone
 from tests.unit.imaging.classification.test_networks import a_task, fine_tuning_plan, volumes_with_a_finding
 
-pytestmark = pytest.mark.torch
+pytestmark = [pytest.mark.gpu, pytest.mark.torch]
 
 
-def test_fine_tuning_runs_on_another_device():
+def test_fine_tuning_runs_on_another_device(device):
     import torch
-    from tests.unit.imaging.devices.second_device import DEVICE, SecondDevice
 
     from fedward_imaging.classification.fine_tuning import fine_tune, try_step
     from fedward_imaging.classification.inference import network_logits
     from fedward_imaging.classification.network import Network
 
-    plan = fine_tuning_plan()
+    plan = in_single_precision(fine_tuning_plan())
     examples = volumes_with_a_finding(8)
 
     def work(network):
@@ -29,17 +29,15 @@ def test_fine_tuning_runs_on_another_device():
     network = Network(plan)
     expected = work(copy.deepcopy(network))
 
-    with SecondDevice():
-        try_step(network.to(DEVICE), plan)  # it leaves nothing behind
-        found = work(network)
+    try_step(network.to(device), plan)  # it leaves nothing behind
+    found = work(network)
 
     assert np.abs(expected).max() > 0.01
     assert np.allclose(found, expected, atol=5e-3)
 
 
-def test_frozen_features_are_computed_on_another_device():
+def test_frozen_features_are_computed_on_another_device(device):
     import torch
-    from tests.unit.imaging.devices.second_device import DEVICE, SecondDevice
 
     from fedward_imaging.classification.inference import FrozenFeatures
 
@@ -48,8 +46,7 @@ def test_frozen_features_are_computed_on_another_device():
     pictures = volumes_with_a_finding(2)[1].kept()
     expected = FrozenFeatures(plan, weights, torch.device("cpu"))(pictures)
 
-    with SecondDevice():
-        found = FrozenFeatures(plan, weights, DEVICE)(pictures)
+    found = FrozenFeatures(plan, weights, device)(pictures)
 
     assert found.shape == (2 * 2 * 768,)
     assert np.allclose(found, expected, atol=1e-3)

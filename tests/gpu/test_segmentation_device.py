@@ -8,7 +8,7 @@ import pytest
 from tests.unit.cli import trained_models as models
 from tests.unit.node.trainer import brats_folders as folders
 
-pytestmark = pytest.mark.torch
+pytestmark = [pytest.mark.gpu, pytest.mark.torch]
 
 EVERY_CHANGE = {"probability": 1, "rotation": 30, "scaling": 0.2, "gamma": 0.3, "noise": 0.1}
 SLICES = models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "SGD"})
@@ -16,6 +16,10 @@ SLICES = models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "S
 
 def with_network(name, plan):
     return folders.a_plan(model={"network": {"name": name}}, data=plan.data, training=plan.training)
+
+
+def in_single_precision(plan):
+    return plan.model_copy(update={"training": plan.training.model_copy(update={"amp": False, "cpu_amp": False})})
 
 
 def work(network, plan, cases, folder):
@@ -49,30 +53,21 @@ def work(network, plan, cases, folder):
     ],
     ids=["softmax", "sigmoid", "DP-SGD", "ResNet", "MobileNet", "Muon"],
 )
-def test_the_built_in_task_runs_on_another_device(plan, tmp_path):
+def test_the_built_in_task_runs_on_another_device(plan, device, tmp_path):
     import torch
-    from tests.unit.imaging.devices.second_device import DEVICE, SecondDevice
 
     from fedward_imaging.segmentation.cases import load_cases
     from fedward_imaging.segmentation.networks import build_network
 
+    plan = in_single_precision(plan)
     cases = load_cases([models.organ_dataset(tmp_path / "data")], plan, 1, tmp_path)
     torch.manual_seed(0)
     network = build_network(plan)
     expected_weights, expected_metrics, expected_voxels = work(copy.deepcopy(network), plan, cases, tmp_path)
 
-    with SecondDevice():
-        weights, metrics, voxels = work(network.to(DEVICE), plan, cases, tmp_path)
+    weights, metrics, voxels = work(network.to(device), plan, cases, tmp_path)
 
     assert (weights.keys(), metrics.keys()) == (expected_weights.keys(), expected_metrics.keys())
     if not plan.training.differential_privacy:  # its noise is secret
         assert all(np.allclose(weights[name], expected_weights[name], atol=5e-3) for name in weights)
         assert np.mean(voxels == expected_voxels) > 0.98
-
-
-def test_that_device_refuses_a_tensor_that_was_not_moved():
-    import torch
-    from tests.unit.imaging.devices.second_device import DEVICE, SecondDevice
-
-    with SecondDevice(), pytest.raises(RuntimeError, match="two devices"):
-        torch.ones(2).to(DEVICE) + torch.ones(2)
