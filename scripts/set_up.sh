@@ -109,7 +109,7 @@ install_requirements() {
 
 # The libraries of CUDA 12 and 13 have files of the same name, so those of the earlier build must go first.
 remove_torch() {
-  packages=$(uv_pip freeze 2>/dev/null | grep -E "$of_torch" || true)
+  packages=$(uv_pip list --format=freeze 2>/dev/null | grep -E "$of_torch" || true)
   # shellcheck disable=SC2086
   [ -z "$packages" ] || uv_pip uninstall --quiet $packages
 }
