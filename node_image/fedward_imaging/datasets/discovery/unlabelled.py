@@ -11,7 +11,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.common_grid import scans_with_common_grid
+from fedward_imaging.datasets.common_grid import declared_grid_channel, scans_with_common_grid
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.described import described_cases
@@ -29,7 +29,7 @@ from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.reasons import Reason, RefusedError
 
-__all__ = ["Images", "find_scans", "read_images", "with_distinct_names"]
+__all__ = ["Images", "declared_grid_channel", "find_scans", "read_images", "with_distinct_names"]
 
 _LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
 _MODALITIES = (*BRATS_CHANNELS, "ct", "pet", "suv", "adc", "dwi")
