@@ -60,6 +60,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Hello.set_aside_cases": _audited("attend", "set_aside_cases"),
     "Hello.traits": _audited("attend", "traits"),
     "Hello.plan": Rule.DROPPED,
+    "Hello.planned_epsilon": Rule.DROPPED,
     "Hello.packs": Rule.BOUNDED,
     "Progress.round": Rule.CHOSEN,
     "Progress.stage": Rule.BOUNDED,
