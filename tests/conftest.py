@@ -60,7 +60,7 @@ def pytest_addoption(parser):
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers():
     """Give `-n auto` a worker for each core, as far as the memory allows."""
-    from fedward_cli.jobs.machine import cores
+    from fedward_imaging.cpu import cores
     from fedward_imaging.memory import available_memory
 
     with pytest.MonkeyPatch.context() as patch:

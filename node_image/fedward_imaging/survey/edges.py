@@ -88,7 +88,7 @@ def _downsample(values: NDArray[Any], grid: Sequence[int]) -> NDArray[np.float64
     coarse = values[np.ix_(*places)]
     for in_cells in samples:  # each pass averages the first axis, and makes it the last
         coarse = np.moveaxis(coarse[in_cells].mean(axis=1, dtype=np.float64), 0, -1)
-    return coarse
+    return np.asarray(coarse)
 
 
 def _peculiar(maps: Sequence[NDArray[np.uint8]]) -> _Maps:
