@@ -5,12 +5,15 @@
 {{- $isInstalled := include "fedward.isInstalled" $ }}
 {{- /* Helm cannot create an object of a kind that the same release installs. The first time, only a hook creates the policy. */}}
 {{- $isFirst := and $.Values.crds.enabled $isInstalled (not $hasKind) }}
-{{- if $isFirst }}
+{{- /* A failed installation leaves the waiting pod behind. Helm deletes it only by running that hook again. */}}
+{{- $isPodLeft := and $.Values.crds.enabled (lookup "v1" "Pod" $.Release.Namespace "fedward-site-wait") }}
+{{- if or $isFirst $isPodLeft }}
   {{- /* Helm does not wait until a new kind is offered, which takes five seconds with several API servers. */}}
   {{- $hook := dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 ---
 {{ include "fedward.checkPod" (dict "root" $ "name" "fedward-site-wait" "account" "fedward-site-check" "arguments" (list "wait") "annotations" $hook "seconds" 3600) }}
-{{- else }}
+{{- end }}
+{{- if not $isFirst }}
   {{- if $isInstalled }}
     {{- $_ := set $annotations "fedward.io/applied" (toJson (dict "revision" $.Release.Revision "policy" .)) }}
   {{- end }}
