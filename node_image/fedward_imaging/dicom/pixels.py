@@ -209,7 +209,7 @@ def _decompress_jpeg_ls(stream: bytes, pixels: PixelFormat, samples: int) -> NDA
         image.PhotometricInterpretation = "RGB"
     values = decompress_with_gdcm(image).astype(pixels.dtype)
     unused = pixels.dtype.itemsize * 8 - bits
-    return (values << unused >> unused).reshape(pixels.rows, pixels.columns, samples)
+    return np.asarray(values << unused >> unused).reshape(pixels.rows, pixels.columns, samples)
 
 
 def _with_default_thresholds(stream: bytes, bits: int) -> bytes:
