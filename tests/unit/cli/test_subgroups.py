@@ -208,7 +208,7 @@ def test_the_review_names_the_listed_columns_and_what_protects_them():
 
     noisy = review(subject(changed(plan, evaluation={"noise": {"epsilon": 3}}), rules))
     assert rows(noisy)[0][1] == "the same noise and ε cover them"
-    assert "takes the split into training and held-out patients as known" in loss_of(noisy)
+    assert "takes their number and split as known" in loss_of(noisy)
 
 
 def test_a_run_warns_of_an_unlisted_column_and_of_other_words_in_a_table(tmp_path):
