@@ -146,6 +146,9 @@ def test_a_site_stays_within_its_share_while_it_scores_a_larger_scan(cuda, monke
     assert predict(network, image, plan).shape[1:] == image.shape[1:]
     assert cuda.max_memory_reserved() <= share
     assert 0 < free_gpu_memory(device) <= share
+    held = cuda.memory_reserved()
+    cuda.empty_cache()
+    assert cuda.memory_reserved() == held, "cached blocks would hinder the next training step"
 
 
 def test_predict_changes_to_the_cpu_when_the_card_is_full(cuda, tmp_path):

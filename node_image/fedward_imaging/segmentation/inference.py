@@ -32,7 +32,7 @@ from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
 from fedward_imaging.segmentation.resampling import cut, resample, source_box
 from fedward_imaging.segmentation.specification import is_softmax, output_names, slice_axis, slice_plane, volume_patch
-from fedward_imaging.training.device import free_gpu_memory, half_precision, mixed_precision
+from fedward_imaging.training.device import free_gpu_memory, half_precision, mixed_precision, release_cached_memory
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
@@ -161,6 +161,7 @@ def segment_without_postprocessing(
         for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= BLOCK_VOXELS):
             _decide(logits[:, *relative(source(block), source(tile))], source(block), block, origin, result)
         del logits  # before the next tile's are allocated
+        release_cached_memory(device)
     return result
 
 

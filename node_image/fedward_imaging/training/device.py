@@ -95,6 +95,15 @@ def free_gpu_memory(device: torch.device) -> int:
     return min(limit, free + torch.cuda.memory_reserved(device)) - torch.cuda.memory_allocated(device)
 
 
+def release_cached_memory(device: torch.device) -> None:
+    """Return torch's unused blocks to a GPU of which this process has only a share.
+
+    Later tensors would otherwise split a large block, and leave too little of the share for a training step.
+    """
+    if device.type == "cuda" and torch.cuda.get_per_process_memory_fraction(device.index) < 1:
+        torch.cuda.empty_cache()
+
+
 def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool]) -> str | None:
     """Return the variable or device file which shows that this process was allocated a GPU; None if nothing does.
 
