@@ -91,7 +91,8 @@ def screen(
         expected = _expected_norms(update, _peers(update, updates, growth))
         typical = median(expected) if expected else 0.0
         # The site's own usual update counts too, because the fault may be that the others' are too short.
-        reference = max(typical, conducts.get(update.site, Conduct()).last_norm)
+        conduct = conducts.get(update.site, Conduct())
+        reference = max(typical or conduct.last_expected_norm, conduct.last_norm)
         # A gateway clips an update before it adds noise, so that length is the hospital's choice.
         has_noise = update.release is not None and update.release.epsilon > 0
         is_refused = not has_noise and update.norm > ABSURD * reference > 0

@@ -140,6 +140,7 @@ DIVERGING = {
 HONEST = {
     "all leap after a warm-up": [[1e-3] * 3] + [[50] * 3] * 5,
     "all leap but a site that hardly ever moves": [[1e-6, 1e-2, 1e-2]] + [[1e-6, 50, 50]] * 5,
+    "one site starts late, and the others leap just past it": [[1e-2, 10, 10]] + [[90, 120, 120]] * 2,
     "one site stops moving": [[50] * 3] + [[1e-3, 50, 50]] * 5,
     "one site differs from the start, and the others converge": [[1, 1, 80], [0.1, 0.1, 80], [0.01, 0.01, 160]],
 }
