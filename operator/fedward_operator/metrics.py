@@ -15,6 +15,7 @@ from prometheus_client.registry import Collector
 
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.job import COUNTS
+from fedward_operator.waiting import has_failed_probe
 from fedward_protocol.probes import LabelledRegistry
 
 if TYPE_CHECKING:
@@ -164,7 +165,9 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
         yield "authority_not_before_timestamp_seconds", (), authority.current.begins.timestamp()
     # An earlier attempt's Job may still be terminating.
     aggregators = {each.owner: each for each in sorted(caches.aggregators.values(), key=lambda each: each.attempt)}
-    lost = collections.Counter(pod.controller for pod in caches.pods.values() if pod.lost_with_node)
+    unhealthy = {event.pod for event in caches.pod_events.values() if has_failed_probe([event])}
+    pods = (pod for pod in caches.pods.values() if (pod.job[0], pod.name) not in unhealthy)
+    lost = collections.Counter(pod.controller for pod in pods if pod.lost_with_node)
     nsites = 0
     results = Results(caches)
     # The most recently changed jobs are last in the cache.

@@ -19,7 +19,16 @@ from fedward_operator.naming import (
     LABEL_UID,
     TRAINER_DIGEST,
 )
-from fedward_operator.waiting import NOT_ATTACHED, Cause, PodEvent, cause_of, explain, scheduling_causes, volume_cause
+from fedward_operator.waiting import (
+    NOT_ATTACHED,
+    Cause,
+    PodEvent,
+    cause_of,
+    explain,
+    has_failed_probe,
+    scheduling_causes,
+    volume_cause,
+)
 from fedward_protocol.reasons import Reason, describe
 
 _OVERDUE = timedelta(seconds=30)
@@ -172,11 +181,15 @@ def _has_mounted(status: Mapping[str, Any]) -> bool:
 
 
 def with_events(pod: PodView, events: Sequence[PodEvent], reported: str = "") -> PodView:
-    """Add a problem with a pod's volumes, which Kubernetes reports only in Events.
+    """Add a problem with a pod's volumes or its liveness probe, which Kubernetes reports only in Events.
 
     `reported` is the message in the status of the pod's owner. It stands in for the Event about a volume that is
     attached elsewhere, which is written only once and expires after an hour.
     """
+    if pod.lost_with_node and has_failed_probe(events):
+        # Its exit code is the same as after a shutdown of its node, but the next pod is likely to fail too.
+        text = f"{pod.name} did not answer its liveness probe; check that its node can reach its metrics port"
+        return replace(pod, lost_with_node=False, problem=Problem(reasons.POD_FAILED, text))
     if pod.problem is not None or pod.phase != "Pending" or pod.has_mounted or pod.deleting:
         return pod
     _, _, earlier = reported.partition(f" {pod.name}: ")

@@ -178,10 +178,11 @@ def _scarcest(shortages: Mapping[str, int], nodes: int) -> Cause:
 NOT_ATTACHED = "FailedAttachVolume"
 _ATTACHED = "SuccessfulAttachVolume"
 _NOT_MOUNTED = "FailedMount"
+_KILLING = "Killing"
 _AFTER_MOUNTING = ("Pulling", "Pulled", "FailedCreatePodSandBox")
-_FREQUENT = ("Scheduled", "FailedScheduling", "Created", "Started", "Killing", "BackOff", "Unhealthy")
+_FREQUENT = ("Scheduled", "FailedScheduling", "Created", "Started", "BackOff", "Unhealthy")
 POD_EVENTS = {"fieldSelector": ",".join(["involvedObject.kind=Pod", *(f"reason!={each}" for each in _FREQUENT)])}
-"""The selector of the Events for `volume_cause`. A field selector can exclude several reasons, but require only one."""
+"""The selector of the Events that are read here. A field selector can exclude several reasons, but require only one."""
 
 _VOLUME = re.compile(r'volume "([^"]+)"')
 _JUST_CREATED = re.compile(r'failed to sync \w+ cache|(secret|configmap) "[^"]+" not found')
@@ -206,10 +207,15 @@ def view_pod_event(item: Mapping[str, Any]) -> PodEvent:
     return PodEvent(
         pod=(about.get("namespace", ""), about.get("name", "")),
         reason=reason,
-        message=item.get("message", "")[:1024] if reason in (NOT_ATTACHED, _ATTACHED, _NOT_MOUNTED) else "",
+        message=item.get("message", "")[:1024] if reason in (NOT_ATTACHED, _ATTACHED, _NOT_MOUNTED, _KILLING) else "",
         version=int(item["metadata"]["resourceVersion"]),
         count=item.get("count") or 1,
     )
+
+
+def has_failed_probe(events: Iterable[PodEvent]) -> bool:
+    """Return whether the kubelet has stopped one of a pod's containers because its liveness probe failed."""
+    return any(event.reason == _KILLING and "failed liveness probe" in event.message for event in events)
 
 
 def volume_cause(events: Iterable[PodEvent]) -> tuple[Cause, str] | None:

@@ -8,6 +8,8 @@ from tests.unit.operator.test_pods import EVICTION, terminated
 
 from fedward_operator.api.turn import Demand
 from fedward_operator.hub.queue import standing_of
+from fedward_operator.pods import with_events
+from fedward_operator.waiting import POD_EVENTS, view_pod_event
 
 JOB = replace(aggregator(), created="2026-03-01T12:00:00Z", claims=("own",), has_init_containers=True)
 CONTINUED = replace(JOB, claims=("own", "earlier"))
@@ -54,6 +56,20 @@ def test_an_aggregator_with_a_model_stops_depending_on_the_first_one(current, it
     for _ in range(2):
         job.after(1, aggregator=current, pods=[its_pod], progress=reported)
     assert (job.decision.replaces is current, job.decision.attempt) == (is_replaced, 1)
+
+
+@pytest.mark.parametrize(
+    ("message", "state"),
+    [("Container aggregator failed liveness probe", "Failed"), ("Stopping container aggregator", "NodeRestarted")],
+)
+def test_an_aggregator_that_fails_its_liveness_probe_is_not_restarted_for_ever(message, state):
+    assert "Killing" not in POD_EVENTS["fieldSelector"]
+    event = view_pod_event({"metadata": {"resourceVersion": "1"}, "reason": "Killing", "message": message})
+    stopped = with_events(failed(containerStatuses=[terminated(143)]), [event])
+    exhausted = replace(JOB, failed=("BackoffLimitExceeded", ""), failures=1)
+    job = SimulatedJob().started().after(10, spec=spec(backoffLimit=0), aggregator=exhausted, pods=[stopped])
+    assert job.status["state"] == state
+    assert ("liveness probe" in job.decision.why.message) == (state == "Failed")
 
 
 def test_the_end_of_a_replaced_aggregator_is_no_problem():
