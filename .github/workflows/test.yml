@@ -30,8 +30,10 @@ jobs:
         run: sudo env "PATH=$PATH" FEDWARD_TEST_STRICT=1 make test cluster extended-all
 
   # The cluster tutorial, with Docker's builds and on several nodes.
+  # This job has never run. Once it has passed, remove continue-on-error, so that it can hold back a release.
   kind:
     runs-on: ubuntu-24.04
+    continue-on-error: true
     timeout-minutes: 90
     env:
       REGISTRY: localhost:5001/fedward
