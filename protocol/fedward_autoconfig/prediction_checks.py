@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import Draft
+from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
 
 _RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
 
@@ -19,5 +20,7 @@ def choose_prediction_checks(draft: Draft) -> None:
     if is_protected or is_fixed or draft.get("aggregation.algorithm") in _RULES_WITHOUT_A_MEAN:
         return
     if draft.can_use(Capability.COARSE_PROFILE):  # a site of version 0.5 would send a covariance
-        reason = "the model carries statistics of the sites' scans, so that predict can point out doubtful results"
+        reason = (
+            f"sites with {FEWEST_PROFILED_PATIENTS} training patients add statistics for predict to note unusual scans"
+        )
         draft.choose("training.predictionChecks", True, reason)

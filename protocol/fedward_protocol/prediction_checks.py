@@ -45,6 +45,5 @@ def why_uncalibrated(plan: Plan) -> str:
         return "the model was trained without training.coarseProfile, which needs version 0.6 at the hub and all sites"
     return (
         f"the model has no usable profile of them; that takes a site with {FEWEST_PROFILED_PATIENTS} training "
-        "patients, two rounds, enough validation patients, the pretrained encoder, and updates that are averaged "
-        "without noise or gaps"
+        "patients, the pretrained encoder, and updates that are averaged without noise or gaps"
     )

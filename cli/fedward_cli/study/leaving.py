@@ -209,7 +209,7 @@ def _profiles(plan: Plan) -> str:
         )
     if plan.training.coarse_profile:
         return (
-            f"a few exact averages of validation cases, and rounded means of {FEWEST_PROFILED_PATIENTS} or more "
-            "patients, which can still hint at who took part"
+            f"rounded means of {FEWEST_PROFILED_PATIENTS} or more patients (before version 0.7, also exact validation "
+            "averages), which can still hint at who took part"
         )
     return "the model's mean confidence and, while your site has version 0.5, a covariance that shows who took part"

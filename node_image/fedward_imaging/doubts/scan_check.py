@@ -14,16 +14,20 @@ from fedward_imaging.doubts.pooling import Floats
 from fedward_imaging.doubts.profile import Profile
 from fedward_protocol.plan import Plan
 from fedward_protocol.prediction_checks import COVARIANCE_WARNING, why_uncalibrated
-from fedward_protocol.profiles import SCAN_PROFILE, VALIDATION_PROFILE
+from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, SCAN_PROFILE, VALIDATION_PROFILE
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import has_covariance
 
-_LIMIT_OF_COPIES = 4.0
-"""The limit for unfamiliar scans in a model whose feature statistics `fedward models strip` has rounded.
+_FIXED_LIMIT = 4.0
+"""The limit for a scan's distance from rounded feature statistics, if no validation patients have calibrated one.
 
-It applies to a scan's distance from these statistics. The training scans' own mean distance is about 1.7.
+The training scans' own mean distance is about 1.7 for any kind of scan: 1 from their variance, the rest from rounding.
 """
-_UNCALIBRATED = "not calibrated: the limit for scans of another kind, because the model's covariance was removed"
+_UNCALIBRATED = "not calibrated: the limit for scans of another kind is a fixed one, because {}"
+_STRIPPED = "the model's covariance was removed"
+_TOO_LITTLE_VALIDATION = (
+    f"calibrating it takes two rounds and a site with at least {FEWEST_PROFILED_PATIENTS} validation patients"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,14 +60,15 @@ class ScanCheck:
             warn(COVARIANCE_WARNING)
         is_copy = not (plan.training.coarse_profile or has_covariance(profiles))
         profile = Profile.read(profiles.get(SCAN_PROFILE))
-        limit = _LIMIT_OF_COPIES if is_copy else Limits.read(profiles.get(VALIDATION_PROFILE)).distance
+        calibrated = None if is_copy else Limits.read(profiles.get(VALIDATION_PROFILE)).distance
+        limit = calibrated if has_covariance(profiles) else calibrated or _FIXED_LIMIT
         if profile is None or limit is None:
             return cls.impossible(why_uncalibrated(plan))
         try:
             describe = ScanFeatures(find_encoder(weights))
         except RefusedError as refused:
             return cls.impossible(refused.detail)
-        gaps = (_UNCALIBRATED,) if is_copy else ()
+        gaps = () if calibrated else (_UNCALIBRATED.format(_STRIPPED if is_copy else _TOO_LITTLE_VALIDATION),)
         return cls(lambda slices: float(profile.distances(describe(slices)[None])[0]) / limit, gaps)
 
     def notes(self, scan: Any) -> list[str]:

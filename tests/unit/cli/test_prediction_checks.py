@@ -102,6 +102,22 @@ def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(
     assert "not every check" not in doubts
 
 
+@pytest.mark.parametrize(("training", "noted", "gap"), [(20, ["stripes"], "is a fixed one"), (14, [], "not checked")])
+def test_with_few_validation_patients_scans_are_checked_if_enough_train(study, tmp_path, training, noted, gap):
+    data = shutil.copytree(study.data, tmp_path / "data")
+    names = [f"case{number:02}" for number in range(31)]
+    split = {"training": names[:training], "validation": names[training:24], "test": names[24:]}
+    (data / "split.json").write_text(json.dumps(split))
+    rounds = [{"steps": 1, "evaluates": False}] * 2
+    agent.run(study.plan, data, study.run / "model.safetensors", tmp_path / "s", rounds)
+    run = models.deliver(tmp_path / "run", study.plan, tmp_path / "s/2.safetensors")
+
+    assert models.predict(run, write_new_scans(tmp_path / "scans"), "--out", tmp_path / "out") == 0
+
+    assert [row["case"] for row in models.table(tmp_path / "out") if UNFAMILIAR in row["note"]] == noted
+    assert gap in (tmp_path / "out/outlines.html").read_text().lower()
+
+
 def test_monai_loads_a_bundle_with_profiles(study):
     found = models.voxels(plain_monai(study.run / "bundle", [study.data / "imagesTr/case00_0000.png"]))
     assert models.dice(found.squeeze().T > 0, draw(0, "benign", "round") > 120) > 0.9
