@@ -27,7 +27,7 @@ def loss_of_training(reports: Sequence[ReportedLoss], round_cost: float | None) 
     Args:
         reports: The job's reports, in the order of their rounds.
         round_cost: The μ² of one update according to the plan, if that is a plain Gaussian release. It is not used if
-            the trainer has reported more, as one from a researcher's image may.
+            the trainer has reported other losses, as one from a researcher's image may.
     """
     versions: defaultdict[int, list[_Series]] = defaultdict(list)
     for report in reports:
@@ -46,9 +46,16 @@ def loss_of_training(reports: Sequence[ReportedLoss], round_cost: float | None) 
 
 
 def _is_explained(report: ReportedLoss, round_cost: float) -> bool:
-    """Return whether a report claims no larger loss than its number of Gaussian releases has."""
+    """Return whether a report claims just the loss that its number of Gaussian releases has.
+
+    A smaller loss shows other noise than the plan's, which may compose worse than Gaussian noise.
+    """
     mu = math.sqrt(report.round * round_cost)
-    return mu > 0 and gaussian_delta(mu, report.epsilon / SEARCH_ERROR) >= report.delta > 0
+    if not (mu and report.delta):
+        return False
+    least = gaussian_delta(mu, report.epsilon * SEARCH_ERROR)
+    most = gaussian_delta(mu, report.epsilon / SEARCH_ERROR)
+    return least <= report.delta <= most
 
 
 @dataclass(slots=True)

@@ -90,6 +90,14 @@ async def test_a_trainer_that_reports_more_than_the_plan_explains_is_charged_tha
     assert ledger.charge_update(site.token(), 1, "a", "a", None, (5, 1e-5), cost)[1] == 5
 
 
+async def test_the_losses_of_a_trainer_with_other_noise_than_the_plans_are_added(site, ledger):
+    for _ in range(3):
+        cost = round_cost(private_job(site))
+        for number in (1, 2):  # as with Laplace noise
+            ledger.charge_update(site.token(), number, "a", "a", None, (1.5 * number, 1e-5), cost)
+    assert ledger.reported("brats") == 9
+
+
 async def test_a_ledger_that_is_rebuilt_from_the_log_has_the_same_total(site, ledger, make_update, tmp_path):
     for seed in (1, 2):
         update = make_update(seed, uid=private_job(site, rounds=1).job.uid)
