@@ -15,6 +15,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.continuation import longer_plan, remove
 from fedward_cli.records import RESULT, read_result, read_rounds
+from fedward_protocol.reasons import RefusedError
 
 RUNS = Path("runs")
 
@@ -98,10 +99,16 @@ def _is_false_start(path: Path) -> bool:
 def clear_false_start(folder: Folder, job: JobFile) -> None:
     """Delete the state of another job's run that ended without any result, so that `job` can use the folder.
 
-    The caller holds the folder's lock. Audit logs and privacy ledgers stay.
+    The caller holds the folder's lock. Audit logs and privacy ledgers stay, but what that job has reserved of a budget
+    becomes free.
     """
+    from fedward_node.gateway.ledger import Ledger
+
     if not _is_false_start(folder.out) or is_run_of(folder.out, job):
         return
+    for ledger in folder.run.glob("gateways/*/ledger.db"):
+        with suppress(RefusedError):  # its gateway reports a damaged ledger
+            Ledger(ledger).end_all_reservations()
     for path in (folder.aggregator, folder.run / "trainers", folder.attempt, folder.plan, folder.out / RESULT):
         remove(path)
     folder.make()

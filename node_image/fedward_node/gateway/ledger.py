@@ -254,6 +254,11 @@ class Ledger:
         with self._transaction() as connection:
             connection.execute("UPDATE reservations SET expires = 0 WHERE job = ? AND attempt <= ?", (job, attempt))
 
+    def end_all_reservations(self) -> None:
+        """Free what any job has reserved and not spent. A job that resumes must then fit the budget again."""
+        with self._transaction() as connection:
+            connection.execute("UPDATE reservations SET expires = 0")
+
     def charge_update(
         self,
         token: JobToken,

@@ -1,6 +1,7 @@
 """What a private job's plan depends on, and whom its guarantee names."""
 
 import json
+from datetime import UTC, datetime
 
 import nibabel
 import numpy as np
@@ -8,12 +9,22 @@ import pytest
 import yaml
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.guarantees import guarantees
 from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.attempts import begin
+from fedward_cli.local.credentials import write_job_tokens
+from fedward_cli.local.numbering import clear_false_start
+from fedward_cli.observation.observe import History
+from fedward_cli.observation.outcome import Ending, result_of
+from fedward_cli.records import RESULT, write_record
 from fedward_imaging.datasets.splits.patients import patients_of
 from fedward_imaging.survey import survey
+from fedward_node.gateway.ledger import Ledger
 from fedward_protocol.datasets.inspection import Report
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.privacy.composition import planned_loss
 
 PRIVATE = {"differentialPrivacy": {"targetEpsilon": 3}}
 SHAPE = (64, 64, 4)
@@ -98,6 +109,25 @@ def test_only_declared_patients_get_a_guarantee_and_a_budget(tmp_path, declared,
     if unit == "case":
         with pytest.raises(InputError, match="oneCasePerPatient"):
             job.check_local()
+
+
+def test_a_local_job_that_replaces_a_false_start_gets_the_budget_that_was_reserved_for_it(tmp_path):
+    data, privacy = write_nnunet(tmp_path / "north", oneCasePerPatient=True), {"patientBudget": {"epsilon": 3}}
+    folder, now = Folder(tmp_path / "out"), datetime.now(UTC)
+    folder.make()
+    folder.gateway("north").mkdir(parents=True)
+    ledger = Ledger(folder.gateway("north") / "ledger.db")
+    for fraction in (0.2, 0.3):
+        job = configured(data, privacy=privacy, validationFraction=fraction)
+        clear_false_start(folder, job)
+        attempt = begin(folder, job, again=True)
+        write_job_tokens(folder, job, attempt, "localhost:1", now)
+        token = JobToken.model_validate_json(json.loads(folder.job_token("north").read_bytes())["token"])
+
+        ledger.reserve(token, planned_loss(attempt.plan, "north"))
+
+        assert list(ledger.reservations("data")) == [attempt.plan.job.uid]
+        write_record(folder.out / RESULT, result_of(attempt, History(folder.out), now, Ending("Failed")))
 
 
 def test_a_table_with_one_scan_for_each_patient_declares_them_and_keeps_the_split(tmp_path):
