@@ -69,9 +69,11 @@ class Backlog:
         self._stored: Sequence[SiteEvent] = ()
 
     async def load(self) -> Sequence[SiteEvent]:
-        if packed := (await self._secrets.read(BACKLOG)).get("events"):
+        files = await self._secrets.read(BACKLOG)
+        self._stored = ()
+        for packed in filter(None, (files.get("events"), files.get("ends"))):
             try:
-                self._stored = _EVENTS.validate_json(zlib.decompress(packed))
+                self._stored = [*self._stored, *_EVENTS.validate_json(zlib.decompress(packed))]
             except (ValueError, zlib.error):
                 _log.exception("the events that waited for the audit log cannot be read, and are lost")
         return self._stored
@@ -83,8 +85,14 @@ class Backlog:
         """
         kept = [each for each in events if each.event != "statistics"]  # those have not left, and are queued again
         if kept != list(self._stored):
+            # After a rollback, release 0.6 would discard a whole list that has the end of a job in it.
+            lists = {
+                "events": [each for each in kept if each.event != "ended"],
+                "ends": [each for each in kept if each.event == "ended"],
+            }
+            files = {name: zlib.compress(_EVENTS.dump_json(listed)) for name, listed in lists.items()}
             try:
-                await self._secrets.write(BACKLOG, {"events": zlib.compress(_EVENTS.dump_json(kept))})
+                await self._secrets.write(BACKLOG, files)
                 self._stored = kept
             except (ApiError, UnavailableError) as error:
                 _log.warning("a restart would lose events that wait for the audit log", extra={"error": str(error)})

@@ -1,6 +1,8 @@
 """The terms of single datasets, and what the operator sends to the audit log."""
 
 import base64
+import json
+import zlib
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -12,13 +14,14 @@ from fedward_operator import naming
 from fedward_operator.api.policy import InspectedDataset, SharedDataset
 from fedward_operator.site import resources
 from fedward_operator.site.admission import admit
-from fedward_operator.site.audit import AuditTrail, Backlog
+from fedward_operator.site.audit import BACKLOG, AuditTrail, Backlog
 from fedward_operator.site.membership import offer_of
 from fedward_operator.site.sharing import shared_of, within_terms
 from fedward_operator.site.terms import find_refusal, offered_until, risks
 from fedward_operator.site.views import view_policy, view_site_job
 from fedward_protocol import job_token
 from fedward_protocol.plan import DifferentialPrivacy, Rounds, Training
+from fedward_protocol.site_events import SiteEvent
 
 CLIP = {"name": "normClip", "maxNorm": 1}
 
@@ -226,3 +229,12 @@ async def test_the_gateway_is_sent_the_end_of_a_private_job_once(how):
         assert [(each.event, each.facts) for each in gateway.events] == [
             ("ended", {"job_uid": plan.job.uid, "attempt": 1})
         ] * sent
+
+
+async def test_the_end_of_a_job_waits_apart_from_the_events_that_release_0_6_can_read():
+    secrets = Secrets()
+    events = [SiteEvent(id="0" * 64, event="approved", facts={}), SiteEvent(id="1" * 64, event="ended", facts={})]
+    await Backlog(secrets).store(events)
+
+    assert [each["event"] for each in json.loads(zlib.decompress(secrets[BACKLOG]["events"]))] == ["approved"]
+    assert await Backlog(secrets).load() == events
