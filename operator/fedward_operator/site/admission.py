@@ -27,6 +27,7 @@ from fedward_protocol.plan import MOST_METRICS, Plan
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import score_noise, shared_noise
 from fedward_protocol.privacy.composition import excess, planned_loss
+from fedward_protocol.reasons import Reason, describe
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,21 +83,24 @@ def admit(
     now: datetime,
     *,
     is_new: bool = True,
+    undeclared: Collection[str] = (),
 ) -> Verdict:
     """Apply the policy to a job. Rejected takes precedence over pending, pending over admitted.
 
-    The installed image is always allowed. `is_new` is as in `violates_privacy`.
+    The installed image is always allowed. `is_new` is as in `violates_privacy`. `undeclared` names the data sets whose
+    last inspection found no declaration of their patients.
     """
     if policy is None:
         return Pending(reasons.NO_SITE_POLICY, "the hospital has no SitePolicy")
     if objection := next(breaks_terms(job, policy, now), None):
         return Rejected(*objection)
     policy = policy.for_dataset(job.dataset)
-    verdicts: tuple[Verdict, ...] = (
-        *_rejected(job, policy, installed_image, is_new=is_new),
-        *_pending(policy, approval, now),
-    )
-    return verdicts[0] if verdicts else _admitted(job, policy, installed_image, now)
+    if rejected := next(_rejected(job, policy, installed_image, is_new=is_new), None):
+        return rejected
+    if is_new and job.dataset in undeclared and _may_claim_patients(job, policy):
+        remedy = "the hospital has to declare them, and to inspect the dataset again"
+        return Rejected(Reason.PATIENTS_UNDECLARED.value, f"{describe(Reason.PATIENTS_UNDECLARED)}; {remedy}")
+    return next(_pending(policy, approval, now), None) or _admitted(job, policy, installed_image, now)
 
 
 def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, *, is_new: bool) -> Iterator[Rejected]:
@@ -179,6 +183,19 @@ def _exceeds_budget(plan: Plan, privacy: Privacy, site: str) -> Iterator[Rejecte
     if budget and (planned := planned_loss(plan, site)) and (problem := excess([planned], budget)):
         remedy = "keep training.differentialPrivacy and evaluation.noise within it"
         yield Rejected(reasons.BUDGET_TOO_SMALL, f"the job cannot finish: {problem}; {remedy}")
+
+
+def _may_claim_patients(job: SiteJobSpec, policy: SitePolicySpec) -> bool:
+    """Return whether a job would spend a `patientBudget`, and could itself claim that the patients are declared.
+
+    The gateway relies on the trainer's report, which a job's pattern or code can change. Only the hospital may declare
+    its patients, so its inspection of the data set decides for such a job. The job's plan must be readable.
+    """
+    if policy.privacy.patient_budget is None:
+        return False
+    plan = Plan.parse(job.plan.encode())
+    groups_cases_itself = plan.data.patient_pattern or plan.model.runs_foreign_code(job.image)
+    return bool(groups_cases_itself and planned_loss(plan, job.site))
 
 
 def _objects_to_shared_noise(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:

@@ -243,7 +243,10 @@ class SiteJobReconciler:
         if until is not None and until <= now and (policy is None or policy.dataset(spec.dataset) is None):
             return Rejected(reasons.TERMS_ENDED, f'the dataset "{spec.dataset}" was removed, and its last day is over')
         is_new = not conditions.is_admitted(job.status.get("conditions") or ())
-        verdict = admit(spec, policy, settings.trainer_image, find_approval(job, spec), now, is_new=is_new)
+        inspected = (each for view in self._caches.policies.values() for each in view.status.get("datasets") or ())
+        undeclared = {each["name"] for each in inspected if each.get("declaresPatients") is False}
+        approval = find_approval(job, spec)
+        verdict = admit(spec, policy, settings.trainer_image, approval, now, is_new=is_new, undeclared=undeclared)
         would_run = isinstance(verdict, Admitted) or verdict.reason == reasons.OUTSIDE_WINDOW
         if would_run and (objection := self._guard.objection(TRAINER)):
             return Pending(reasons.NETWORK_POLICY_OPEN, objection)

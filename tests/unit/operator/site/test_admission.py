@@ -92,6 +92,21 @@ def test_a_job_that_exceeds_the_whole_budget_is_rejected_unless_it_was_admitted_
     assert isinstance(admit(job, rules, INSTALLED, None, NOW, is_new=False), Admitted)
 
 
+@pytest.mark.parametrize(("pattern", "image"), [("(.*)", None), (None, "example.org/own:1")])
+def test_a_jobs_own_pattern_or_code_does_not_replace_the_hospitals_declaration_of_patients(pattern, image):
+    private = Training(differential_privacy=DifferentialPrivacy(target_epsilon=3))
+    job = site_job(plan_for(training=private, data=Data(dataset="brats", patient_pattern=pattern)), image=image)
+
+    def under(privacy, **known):
+        return admit(job, policy(privacy=privacy, allowedImages=["example.org/own:1"]), INSTALLED, None, NOW, **known)
+
+    budget = {"patientBudget": {"epsilon": 3}}
+    assert under(budget, undeclared={"brats"}).reason == "PatientsUndeclared"
+    assert isinstance(under(budget, undeclared={"brats"}, is_new=False), Admitted)
+    assert isinstance(under(budget, undeclared={"liver"}), Admitted)
+    assert isinstance(under({}, undeclared={"brats"}), Admitted)
+
+
 def test_a_round_may_train_on_as_many_cases_as_leave_together():
     rules = policy(privacy={"minCases": 6})
     assert isinstance(verdict(site_job(plan_for(training=Training(local_steps=3, batch_size=2))), rules), Admitted)
