@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 from collections import Counter
@@ -89,7 +90,7 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
     for study in group_studies(group_series(headers)):
         choice = choose_scans(study, channels, trust_positions=bool(rules and rules.trust_positions))
         for chosen in choice.scans:
-            scan = _on_its_grid(chosen, rules, found.warnings)
+            scan = _on_its_grid(chosen, plan, rules, found.warnings)
             first = next(iter(scan.values()))
             case = DicomCase("", _shown(first.slices[0].header.source), None, scan=scan, rules=channels)
             found.cases.append((_named_after(first.series), case))
@@ -102,23 +103,45 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
     return found
 
 
-def _on_its_grid(scan: Scan, rules: Rules | None, warnings: list[str]) -> Scan:
-    """Put the channel first that gives the grid, and add a warning once if that shrinks another channel unasked."""
+def _on_its_grid(scan: Scan, plan: Plan, rules: Rules | None, warnings: list[str]) -> Scan:
+    """Put the channel first that gives the grid, and add a warning once if training may have used another one."""
     if len(scan) == 1:
         return scan
     source = next(iter(scan.values())).slices[0].header.source
     declared = declared_grid_channel(_file_of(source).parent.resolve())
     scan = with_grid_first(scan, declared, rules)
     first = next(iter(scan))
-    finest = min(scan, key=lambda name: scan[name].grid.voxel_volume)
-    is_coarse = scan[first].grid.voxel_volume > _MUCH_COARSER * scan[finest].grid.voxel_volume
+    if plain_channel(first) == declared:
+        return scan
+    sizes = {name: stack.grid.voxel_volume for name, stack in scan.items()}
+    like_model = None if declared else _channel_like_model(sizes, plan)
+    other = like_model or min(sizes, key=sizes.__getitem__)
+    if _are_similar(sizes[first], sizes[other]):
+        return scan
+    # A job may enlarge the voxels to save memory, so only small ones show on which grid it was trained.
+    if like_model and sizes[like_model] < sizes[first]:
+        first, other = like_model, first
+        scan = with_grid_first(scan, plain_channel(first), rules)
     warning = (
-        f"{finest} is resampled to the larger voxels of {first}; if the model was trained on the grid of {finest}, "
-        f'put a dataset.json with {{"resampleTo": "{finest}"}} beside the scans'
+        f"{other} is resampled to the voxels of {first}; if the model was trained on the grid of {other}, "
+        f'put a dataset.json with {{"resampleTo": "{other}"}} beside the scans'
     )
-    if is_coarse and plain_channel(first) != declared and warning not in warnings:
+    if warning not in warnings:
         warnings.append(warning)
     return scan
+
+
+def _channel_like_model(sizes: Mapping[str, float], plan: Plan) -> str | None:
+    """Return the channel whose voxels have about the volume of the model's, unless the first one's have it too."""
+    if plan.training.spacing is None or len(plan.training.spacing) < 3:
+        return None
+    of_model = math.prod(plan.training.spacing)
+    similar = next((name for name, size in sizes.items() if _are_similar(size, of_model)), None)
+    return None if similar == next(iter(sizes)) else similar
+
+
+def _are_similar(first_size: float, second_size: float) -> bool:
+    return max(first_size, second_size) <= _MUCH_COARSER * min(first_size, second_size)
 
 
 def _mixed_sequences(cases: Iterable[Case]) -> list[str]:

@@ -32,7 +32,11 @@ def _in_an_empty_folder(tmp_path, monkeypatch):
 
 @pytest.fixture(scope="module")
 def model(tmp_path_factory):
-    """A model that marks where the mean of its channels exceeds 500. Its first channel is the coarse one."""
+    return threshold_model(tmp_path_factory.mktemp("threshold"))
+
+
+def threshold_model(folder, **training):
+    """Return a model that marks where the mean of its channels exceeds 500. Its first channel is the coarse one."""
     from monai.networks.nets import UNet
     from safetensors.torch import save_file
 
@@ -47,9 +51,8 @@ def model(tmp_path_factory):
     plan = a_plan(
         model={"network": {"name": "UNet", "args": args}},
         data={"dataset": "balls", "modalities": ["adc", "t2w"], "regions": {"wall": ["wall"]}},
-        training={"patch": [48, 48, 48], "activation": "sigmoid", "normalization": [window] * 2},
+        training={"patch": [48, 48, 48], "activation": "sigmoid", "normalization": [window] * 2, **training},
     )
-    folder = tmp_path_factory.mktemp("threshold")
     save_file(weights, folder / "weights")
     return deliver(folder / "model", plan, folder / "weights")
 
@@ -169,6 +172,30 @@ def test_without_a_declaration_the_rules_give_the_grid_and_a_coarse_one_is_repor
 
     assert voxels("out/dicom_series1.nii.gz").shape == shapes[order[0]]
     assert ('"resampleTo": "t2w"' in capsys.readouterr().err) == (order[0] == "adc")
+
+
+def test_dicom_without_a_declaration_gives_the_millilitres_of_the_grid_that_the_model_was_trained_on(tmp_path):
+    random = np.random.default_rng(0)
+    shapes = {name: store(name, random, np.zeros(3), np.full(3, size)) for name, size in (("t2w", 3.0), ("adc", 6.0))}
+    Path("files/dataset.json").write_text('{"resampleTo": "t2w"}')
+    model = threshold_model(tmp_path, spacing=[2.9, 2.9, 3], patch=[16] * 3)
+
+    assert predict(model, "dicom", *Path("files").glob("nii*"), write_rules("adc", "t2w"), "--out=out") == 0
+
+    first, second = (float(row["volume_ml"]) for row in table(Path("out")))
+    assert first == pytest.approx(second, rel=0.002)
+    assert voxels("out/dicom_series1.nii.gz").shape == shapes["t2w"]
+
+
+def test_a_model_with_the_voxels_of_the_coarser_channel_is_reported(tmp_path, capsys):
+    random = np.random.default_rng(0)
+    for name, size in (("t2w", 3.0), ("adc", 6.0)):
+        store(name, random, np.zeros(3), np.full(3, size))
+    model = threshold_model(tmp_path, spacing=[6] * 3, patch=[16] * 3)
+
+    assert predict(model, "dicom", write_rules("t2w", "adc"), "--out=out") == 0
+
+    assert '"resampleTo": "adc"' in capsys.readouterr().err
 
 
 def test_a_voxel_size_that_only_pixdim_has_gives_the_millilitres(model):
