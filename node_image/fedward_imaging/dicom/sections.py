@@ -11,11 +11,13 @@ from numpy.typing import NDArray
 
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.geometry import Floats, Layout, group_depths, nearest_of
-from fedward_imaging.io.grids import LPS_TO_RAS, Affine
+from fedward_imaging.io.grids import LPS_TO_RAS, Affine, spacing_of
 
 SAME_PLANE_MM = 0.05
 _ON_SLICE = 0.2
 """How far a contour may be from its slice, as a share of the slice spacing. Planning systems round positions."""
+_ON_VOXEL = 0.01
+"""How far a pixel that was written on a grid may be from its voxel through rounding, in voxels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +91,11 @@ def lies_beyond(section: Section, layout: Layout) -> bool:
 
 def paint(drawing: Drawing, layout: Layout) -> NDArray[np.bool_]:
     """Combine the 2D masks of a structure into a 3D mask (columns, rows, slices) on the slices of a scan."""
+    if not layout.is_regular and _is_on_grid(drawing, layout):
+        # Where two blocks of slices meet, the plane that shows a slice need not be the one nearest to it.
+        columns, rows, planes = layout.grid.shape
+        regular = Layout(layout.grid, (columns, rows), np.outer(np.arange(planes), [0.0, 0.0, 1.0]))
+        return layout.to_slices(paint(drawing, regular))
     mask = np.zeros((*layout.size, len(layout.corners)), bool, order="F")
     sections = [section for section in drawing.sections if not lies_beyond(section, layout)]
     found = [slice_at(section.corners(), layout) for section in sections]
@@ -105,6 +112,14 @@ def paint(drawing: Drawing, layout: Layout) -> NDArray[np.bool_]:
         for index in map(int, np.flatnonzero(is_reached)):
             _paint_slice(mask[:, :, index], slice_affine(layout, index), section, slab)
     return mask
+
+
+def _is_on_grid(drawing: Drawing, layout: Layout) -> bool:
+    """Return whether a structure consists of the voxels of the scan's grid, as a predicted DICOM-SEG does."""
+    if not np.isclose(drawing.spacing, spacing_of(layout.grid.affine)[2], rtol=_ON_VOXEL):
+        return False
+    corners = np.array([_in_voxels(section.corners(), layout) for section in drawing.sections])
+    return bool(np.allclose(corners, np.rint(corners), rtol=0, atol=_ON_VOXEL))
 
 
 def _in_voxels(points: Floats, layout: Layout) -> Floats:

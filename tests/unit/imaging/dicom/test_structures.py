@@ -278,6 +278,18 @@ def test_a_written_rtstruct_gives_the_same_mask_in_rt_utils(tmp_path):
     assert np.array_equal(structures_in(tmp_path / "labels").mask("noise", stack), NOISE)
 
 
+@pytest.mark.parametrize("tilt", [0, 0.3])
+def test_a_written_seg_is_imported_unchanged_where_two_blocks_of_slices_meet(tmp_path, tilt):
+    depths = (0, 4, 8, 12, 13.6, 20.6, 27.6, 34.6, 41.6, 48.6)
+    drawn = np.random.default_rng(0).random((6, 7, len(depths))) > 0.5
+    positions = [decimals([0, tilt * depth, depth]) for depth in depths]
+    write_series(tmp_path / "ct", drawn, np.diag([-1, -1, 4, 1]), ImagePositionPatient=lambda index: positions[index])
+    stack = stack_in(tmp_path / "ct")
+    mask = stack.layout.to_grid(drawn)
+    seg_writing.write_seg(tmp_path / "seg", stack, [("noise", mask)], ALGORITHM)
+    assert np.array_equal(structures_in(tmp_path / "seg").mask("noise", stack), mask)
+
+
 def test_holes_stay_empty_for_a_reader_that_fills_every_contour(tmp_path):
     mask = np.dstack([NOISE, np.pad(RING, ((0, 11), (0, 13), (0, 0)))])
     write_series(tmp_path / "ct", mask, np.diag([-1, -1, 1, 1]))
