@@ -26,7 +26,9 @@ _NEARLY_ALL = 0.9
 _ACQUISITION = re.compile(
     r"left|right|[lr]|o[ds]|[lr]?(cc|mlo)|ap|pa|frontal|lat(eral)?|ax(ial)?|cor(onal)?|sag(ittal)?|\d+x|\d{4,}"
     r"|pre|post|baseline|follow|up|followup|arterial|venous|native|anat|func|(study|visit|series|session|ses)\d*"
+    r"|eye|side|view|phase|window"
 )
+_DATE = re.compile(r"\d{4}([-_.]\d\d){1,2}|(\d\d[-_.]){2}\d{4}")
 
 _Folders = list[str]
 
@@ -111,6 +113,8 @@ def _may_be_findings(paths: Sequence[_Folders], level: int) -> bool:
 
 def _is_acquisition(name: str) -> bool:
     """Return whether a folder is named after a view, a side, a sequence or a visit."""
+    if _DATE.fullmatch(name):
+        return True
     return all(_ACQUISITION.fullmatch(word) or is_modality(channel_name(word)) for word in words_of(name))
 
 

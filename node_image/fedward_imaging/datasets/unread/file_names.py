@@ -14,9 +14,12 @@ from fedward_imaging.datasets.splits.split_names import split_named
 from fedward_imaging.datasets.words import folder_words, pieces_of
 from fedward_protocol.datasets.opt_out_files import TEXTS
 
-READABLE_ENDINGS = (*TEXTS, ".json", ".jsonl", ".jsn", ".yaml", ".yml", ".toml", ".xlsx", "")
+READABLE_ENDINGS = (*TEXTS, ".json", ".jsonl", ".jsonc", ".json5", ".jsn", ".yaml", ".yml", ".toml", ".xlsx", "")
 _OTHER_ENDINGS = (".xls", ".ods", ".numbers", ".doc", ".docx", ".odt", ".rtf", ".pdf", ".xml", ".pkl", ".pickle")
 
+_GLUED = re.compile(r"\b(exclu(?:ded?|sion)|ignore|skip|split|holdout|test|val)(list|ids|cases|patients|data|split)\b")
+_EXAMINATION = re.compile(r"\b(blood|lab|pcr|stress|function|walk) test\b|\btest retest\b|\b(reader|quality) eval\b")
+"""Matches the phrases in which the word for a split has another meaning."""
 _HELD_OUT = re.compile(r"\bh[eo]ld ?outs?\b")
 _SPLIT = re.compile(rf"\b(data|dataset|train(val)?(test)?)?splits?\b|\bpartitions?\b|{_HELD_OUT.pattern}")
 _PERHAPS_SPLIT = re.compile(r"\b(k?folds?|data ?list|meta|trainval|traintest)\b")
@@ -103,5 +106,11 @@ def split_in_name(name: str) -> str | None:
     return splits.pop() if len(splits) == 1 else None
 
 
+def is_examination(text: str) -> bool:
+    """Return whether a text is like "PCR test positive", which is about no split."""
+    return bool(_EXAMINATION.search(text.lower()))
+
+
 def _letters(name: str) -> str:
-    return " ".join(piece for word in folder_words(name) for piece in pieces_of(word) if not piece.isdecimal())
+    words = " ".join(piece for word in folder_words(name) for piece in pieces_of(word) if not piece.isdecimal())
+    return _EXAMINATION.sub("examination", _GLUED.sub(r"\1 \2", words))

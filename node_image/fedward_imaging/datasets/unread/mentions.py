@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
-from fedward_imaging.datasets.unread.file_names import READABLE_ENDINGS, split_in_name, split_of_word
+from fedward_imaging.datasets.unread.file_names import READABLE_ENDINGS, is_examination, split_in_name, split_of_word
 from fedward_protocol.datasets import name_index
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.reasons import Reason, RefusedError
@@ -22,6 +22,7 @@ from fedward_protocol.spreadsheets import decode_text, plain_cell
 
 _NAME_COLUMNS = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPECIFIC)
 _SEPARATOR = re.compile(r"[,;\t|=]|:(?![\\/])")
+_COUNT = re.compile(r"\d+ +(%|(image|scan|case|patient|subject|volume|slice|sample)s\b).*", re.IGNORECASE)
 
 
 class Mention(NamedTuple):
@@ -86,13 +87,20 @@ def _in_rows(rows: Iterable[Sequence[str]]) -> Iterator[Mention]:
         if not any(map(str.isdecimal, "".join(cells))) and (named := _name_columns(cells)):
             name_columns = named
             continue
-        of_row = next(filter(None, map(split_of_word, (word for cell in filled for word in cell.split()))), None)
+        of_row = next(filter(None, map(_split_of_phrase, filled)), None)
         for column, cell in enumerate(cells):
             of_row = splits.get(column, of_row)  # one line may hold several lists
+            if _COUNT.fullmatch(cell):
+                continue
             takes_numbers = column in name_columns or column in by_column or 0 in splits
             for position, text in enumerate([cell, *cell.split()]):
                 if text and ((takes_numbers and position < 2) or not SHORT_NUMBER.fullmatch(text)):
                     yield Mention(text, of_row or by_column.get(column) or heading)
+
+
+def _split_of_phrase(text: str) -> str | None:
+    of_word = next(filter(None, map(split_of_word, text.split())), None)
+    return None if of_word is None or is_examination(text) else of_word
 
 
 def _name_columns(header: Sequence[str]) -> set[int]:

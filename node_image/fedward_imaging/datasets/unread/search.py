@@ -24,11 +24,15 @@ from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.unread.file_names import Kind, Suspect, split_in_name, split_of_word, suspect_of
 from fedward_imaging.datasets.unread.mentions import Mention, mentions_in, text_of
 from fedward_imaging.datasets.words import folders_of, relative_path
-from fedward_imaging.io.formats import ending_of
+from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUTS
 from fedward_protocol.datasets.opt_out_files import TEXTS, may_be_opt_out_list
 from fedward_protocol.reasons import Reason
 
+_CONVERTED = (".npy", ".npz", ".b2nd", ".h5", ".hdf5", ".mat", ".dcm", ".pt", ".pth")
+"""The endings of the arrays and weights beside which other programs keep their own descriptions."""
+_MOST_FIGURES = 3
+"""So few pictures in a folder illustrate its documents, and are no data set."""
 _TOP = "at the top of the site's folder"
 _REMEDIES = {
     Kind.SPLIT: f'list its cases under "training", "validation" and "test" in a {SPLIT} {_TOP}',
@@ -204,8 +208,9 @@ class _Search:
     def _is_of_other_scans(self, path: Path) -> bool:
         """Return whether a file lies with scans of which none is read, such as a converted copy."""
         below = [each for each in self._files if path.parent in each.parents]
-        has_scans = any(ending_of(each.name) or each.parent != path.parent for each in below)
-        return has_scans and self._case_files.isdisjoint(below)
+        scans = [each for each in below if ending_of(each.name) or each.suffix.lower() in _CONVERTED]
+        are_figures = len(scans) <= _MOST_FIGURES and all(ending_of(each.name) in PICTURES for each in scans)
+        return not are_figures and self._case_files.isdisjoint(below)
 
     def _names(self, positions: Collection[int]) -> frozenset[str]:
         return frozenset(self._cases[at].name for at in positions)

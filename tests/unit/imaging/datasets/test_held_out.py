@@ -28,6 +28,8 @@ SPLITS = {
     "partition.tsv": "val\ttest\nc18\tc20\n",
     "test.txt": "c20\nc21\n",
     "Meier_test_list.txt": "D:\\old\\c20.npy.h5 1\r\n",
+    "testdata.txt": "c20",
+    "split.jsonc": json.dumps(SPLIT),
     "lists/val.lst": "c18.png",
     "Hold-Out.txt": "c21, second opinion",
     "train.txt": "\n".join(NAMES[:8]),
@@ -35,6 +37,7 @@ SPLITS = {
 EXCLUSIONS = {
     "exclude.txt": "c20",
     "Meier/excluded_cases.csv": "case,reason\nc20,moved",
+    "excludelist.txt": "c20",
     "blacklist": "c20",
     "do_not_use.json": '["c20"]',
     "Meier/dataset.json.txt": '{"setAside": ["c20"]}',
@@ -120,12 +123,27 @@ def test_files_that_hold_no_case_out_do_not_stop_the_site(tmp_path):
         "val_scores.csv": "case,dice\n10,0.9\n",
         "5-fold-cv.csv": "ID,valid_1\n10,1\n",
         "train.txt": "\n".join(map(str, NUMBERS)),
+        "README.dataset.txt": "train: 20 images\nvalid: 12 images\n",
+        "reader_eval.csv": "case,grade\n15,4\n",
         "split.py": "print(10)",
     }
     before = survey(tmp_path).sides
     for name, text in harmless.items():
         put(tmp_path, name, text)
     assert survey(tmp_path).sides == before
+
+
+def test_a_laboratory_test_is_no_split(root):
+    put(root, "blood_test.csv", "case,crp\nc15,4\n")
+    put(root, "meta_data.csv", "case,remark\nc15,PCR test positive\n")
+    assert used(root) == set(NAMES)
+
+
+@pytest.mark.parametrize("beside", ["old/notes.txt", "flow_chart.png"])
+def test_a_declaration_among_documents_is_not_taken_for_that_of_other_scans(root, beside):
+    put(root, "docs/dataset.json.txt", '{"test": ["c20"]}')
+    put(root, f"docs/{beside}", "")
+    assert_stops(root, "docs/dataset.json.txt")
 
 
 def copy_case(root, name, how):

@@ -86,7 +86,17 @@ def test_folders_above_and_below_the_patients_may_both_be_the_classes(tmp_path):
     }
 
 
-@pytest.mark.parametrize("inner", [("left", "right"), ("study1", "study2"), ("T1", "FLAIR"), ("ses-1", "ses-2")])
+@pytest.mark.parametrize(
+    "inner",
+    [
+        ("left", "right"),
+        ("study1", "study2"),
+        ("T1", "FLAIR"),
+        ("ses-1", "ses-2"),
+        ("left eye", "right eye"),
+        ("2020-01-11", "2020-01-12"),
+    ],
+)
 def test_views_and_visits_below_the_patients_are_no_classes(tmp_path, inner):
     cases = find_any(below_patients(tmp_path, inner)).cases
     assert {case.classes["class"] for case in cases} == {"wrist", "elbow", "hand"}
