@@ -11,6 +11,7 @@ from hack.kube.waiting import wait_until
 from hack.pretend_gpu import WITH_BFLOAT16, WITHOUT_BFLOAT16
 from tests.unit.cli.scans import write_site
 
+from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_closed, read_result
 
 pytestmark = [pytest.mark.extended, pytest.mark.torch]
@@ -67,6 +68,7 @@ def test_a_full_job_begins_on_a_shared_card_and_ends_on_two_others(machine_with,
     assert (result.state, result.attempt, [site.rounds for site in result.sites]) == ("Completed", 2, [3, 3])
     assert not any(word in resumed for word in ("of a card", "failed", "restarting")), resumed
     assert "Pretend GPU in bfloat16, Pretend GPU in float16" in (out / "report.html").read_text()
+    assert "device: Pretend GPU" in Folder(out).log("trainer-north").read_text()
     assert (out / "bundle/models/model.pt").exists()
 
     scans = tmp_path / "north/imagesTr"

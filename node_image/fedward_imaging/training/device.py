@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 
@@ -21,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 def prepare_device() -> tuple[torch.device, int]:
-    """Choose a GPU if there is one, and set torch up for it.
+    """Choose a GPU if there is one, set torch up for it, and name it in the site's log.
 
     If FEDWARD_GPU_MEMORY_BYTES is set, torch allocates no more than that on the GPU.
 
@@ -40,7 +41,10 @@ def prepare_device() -> tuple[torch.device, int]:
     if device.type == "cuda" and (limit := read_variable(GPU_MEMORY_BYTES)):
         _, total = torch.cuda.mem_get_info(device)
         torch.cuda.set_per_process_memory_fraction(min(1.0, limit / total))
-    return device, set_up(device)
+    threads = set_up(device)
+    name = torch.cuda.get_device_name(device) if device.type == "cuda" else "CPU"
+    sys.stderr.write(f"device: {name}; threads: {threads}\n")  # a program's logger shows only warnings
+    return device, threads
 
 
 def set_up(device: torch.device) -> int:

@@ -40,7 +40,7 @@ def test_an_allocated_gpu_is_detected(environment, files, allocated):
 
 
 @pytest.mark.torch
-def test_a_gpu_that_pytorch_does_not_find_is_an_error_in_the_log(monkeypatch, caplog):
+def test_a_gpu_that_pytorch_does_not_find_is_an_error_in_the_log(monkeypatch, caplog, capsys):
     import torch
 
     from fedward_imaging.training.device import prepare_device
@@ -50,6 +50,7 @@ def test_a_gpu_that_pytorch_does_not_find_is_an_error_in_the_log(monkeypatch, ca
     monkeypatch.setenv("NVIDIA_VISIBLE_DEVICES", "GPU-42")
     assert prepare_device()[0].type == "cpu"
     assert "a GPU was allocated (NVIDIA_VISIBLE_DEVICES=GPU-42)" in caplog.text
+    assert "device: CPU" in capsys.readouterr().err
 
 
 def test_throughput_is_the_rate_of_the_last_minute_of_training():
