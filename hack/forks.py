@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from fedward import forkserver
+from fedward.sockets import socket_root
 from fedward_cli.local import reaper
 from fedward_cli.local.processes import (
     SHARED_FORKSERVERS,
@@ -36,7 +37,7 @@ def shared_servers() -> Iterator[Share]:
     """The servers end with this context, or with a worker that is killed."""
     limit_spinning()
     with ExitStack() as stack:
-        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="fedward-"))  # a socket needs a short path
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="fedward-", dir=socket_root()))
         stack.enter_context(pytest.MonkeyPatch.context()).setenv(SHARED_FORKSERVERS, folder)
         command = [sys.executable, "-I", "-S", reaper.__file__]
         reaping = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0))

@@ -53,6 +53,14 @@ def parameters_read_once():
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def short_sockets():
+    """Tests start loaders in their own process, so they prepare it as `python -m fedward` does."""
+    from fedward.sockets import shorten_multiprocessing_sockets
+
+    shorten_multiprocessing_sockets()
+
+
 def pytest_addoption(parser):
     parser.addoption("--skipped", type=Path, metavar="FILE", help="write how many tests were skipped, and why")
 

@@ -22,6 +22,7 @@ from fedward import working_folder
 from fedward.client import VARIABLE, DivergedError, job
 from fedward.crash_place import find_place, write_place
 from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
+from fedward.sockets import shorten_multiprocessing_sockets
 from fedward_protocol.bundle import BUNDLE_FOLDER
 from fedward_protocol.files import is_full
 from fedward_protocol.reasons import Reason, RefusedError
@@ -35,6 +36,7 @@ def main(arguments: list[str]) -> None:
     program, sys.argv = arguments[0], arguments
     if VARIABLE in os.environ:
         faulthandler.register(signal.SIGUSR2, file=2)  # the agent sends it before it restarts a hanging program
+        shorten_multiprocessing_sockets()
     if sys.version_info >= (3, 14) and sys.platform == "linux":
         # The new default, forkserver, cannot pass the lambdas in which many programs and bundles define data.
         # macOS keeps its default, spawn, because its system libraries can crash in a fork.

@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from fedward.sockets import shorten_multiprocessing_sockets
 from fedward_protocol.plan import MOST_ROUNDS, Plan
 
 DATA = "FEDWARD_DATA"
@@ -39,6 +40,7 @@ def job_fields() -> dict[str, Any]:
         if not rounds.isdecimal() or int(rounds) > MOST_ROUNDS:
             raise RuntimeError(f"{ROUNDS}: must be a number from 0 to {MOST_ROUNDS}, not {rounds!r}")
         fields["rounds"]["count"] = int(rounds)
+    shorten_multiprocessing_sockets()
     state = Path(tempfile.mkdtemp(prefix="fedward-"))
     atexit.register(shutil.rmtree, state, ignore_errors=True)
     return {"plan": fields, "site": site, "folders": (data,), "state": state, "weights": weights}

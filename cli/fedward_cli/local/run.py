@@ -18,6 +18,7 @@ from typing import Any
 
 from fedward.initial import describe_left_out
 from fedward.preparation import PREPARED, prepared_share
+from fedward.sockets import socket_root
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job
@@ -300,7 +301,8 @@ class _Run:
     async def _federate(self, afterwards: AsyncExitStack) -> Result:
         """Train the federation and deliver its model. The fork servers run until `afterwards` is closed."""
         plan, now = self.attempt.plan, datetime.now(UTC)
-        socket = Path(afterwards.enter_context(tempfile.TemporaryDirectory(prefix="fedward-")), "programs")
+        sockets = afterwards.enter_context(tempfile.TemporaryDirectory(prefix="fedward-", dir=socket_root()))
+        socket = Path(sockets, "programs")
         with Ports() as ports:
             addresses = Addresses(
                 ports.reserve(),

@@ -15,6 +15,7 @@ from contextlib import suppress
 from multiprocessing import forkserver
 from typing import TypeVar
 
+from fedward.sockets import shorten_multiprocessing_sockets
 from fedward_imaging.importing.report import CannotImportError
 
 Task = TypeVar("Task")
@@ -27,6 +28,7 @@ def warm_up(*modules: str) -> None:
     """Load the workers' libraries and `modules` in the background, while the caller loads its own."""
     forkserver.set_forkserver_preload(["fedward_imaging.importing.conversion", *modules])
     with suppress(OSError):  # reported when a worker is needed
+        shorten_multiprocessing_sockets()
         forkserver.ensure_running()
 
 

@@ -22,6 +22,7 @@ from typing import Any, TypeVar
 
 from fedward.client import Job
 from fedward.scores import CaseScores
+from fedward.sockets import socket_root
 from fedward_node.trainer.gpu import require_allocated_gpus
 from fedward_node.trainer.launch import EndedError, command, program_environment
 from fedward_node.trainer.launch import create_first_model as create_first_model
@@ -252,7 +253,7 @@ class ProgramProcess:
     async def _launch(self) -> None:
         arguments = command(self._plan, self._state / "program", self._processes)  # first: a full disk leaves no socket
         # Unix sockets take a path of about 100 characters at most, so this cannot be in the state folder.
-        self._folder = Path(tempfile.mkdtemp(prefix="fedward-"))
+        self._folder = Path(tempfile.mkdtemp(prefix="fedward-", dir=socket_root()))
         address, job = self._folder / "agent.sock", self._folder / "job.json"
         replace(self._job, socket=str(address)).write(job)
         self._messages, self._connections, self._connected = asyncio.Queue(), {}, []

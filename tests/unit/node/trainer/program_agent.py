@@ -16,6 +16,7 @@ import pytest
 
 import fedward
 from fedward.client import VARIABLE, Job
+from fedward.sockets import socket_root
 from fedward_protocol.plan import Plan, seed_of
 
 React = Callable[[dict[str, Any]], str | None]
@@ -45,7 +46,7 @@ def run(
     """
     state.mkdir(exist_ok=True)
     with (
-        tempfile.TemporaryDirectory(prefix="fedward-") as folder,  # a socket needs a short path
+        tempfile.TemporaryDirectory(prefix="fedward-", dir=socket_root()) as folder,
         socket.socket(socket.AF_UNIX) as server,
         pytest.MonkeyPatch.context() as patch,
     ):
