@@ -12,6 +12,7 @@ from tests.unit.cli import runs
 from tests.unit.cli.test_data_commands import data, site
 from tests.unit.cli.test_report import add_example
 from tests.unit.cli.test_review import JOB, script, subject
+from tests.unit.cli.test_scores import ended, per_case
 from tests.unit.operator.site.conftest import plan_for
 from typer.testing import CliRunner
 
@@ -129,6 +130,17 @@ def test_the_first_screen_has_the_score_13_hospitals_the_curve_and_the_gravest_f
     tab.open(report(tmp_path, "north"), LAPTOP)
     for part in (".score", "tbody tr:nth-child(13)", ".chart", "[data-finding]"):
         assert 0 < tab.evaluate(f"document.querySelector('{part}').getBoundingClientRect().bottom") < LAPTOP[1]
+
+
+def test_the_table_of_hospitals_has_room_for_the_intervals_of_their_gains(tab, tmp_path):
+    scores = per_case([-0.2, 0.1, 0.2, -0.1, 0.1, 0.0], dice=[0.7, 0.8, 0.9, 0.6, 0.5, 0.7])
+    sites = ("north", "south")
+    result = ended(tmp_path, {}, dict.fromkeys(sites, scores), evaluation={"trainAlone": True})
+    folder = runs.write(tmp_path / "with-curve", runs.result(sites, scores=result.scores), runs.records(sites))
+    tab.open(write_report(folder), LAPTOP)
+    table = "document.querySelector('.overview .scroll')"
+    assert tab.evaluate(f"{table}.scrollWidth - {table}.clientWidth") == 0
+    assert tab.evaluate("document.querySelector('.overview .chart').offsetTop") < tab.evaluate(f"{table}.offsetTop")
 
 
 def test_unremarkable_labels_are_folded_away(tab, tmp_path):
