@@ -240,7 +240,8 @@ def grow_tumour(tissues: Volume, rng: np.random.Generator, *, is_high_grade: boo
     """Return the labels of a rough ball with a radius of 25 to 45 mm around a point in white matter."""
     size = tissues.shape[-1]
     positions = _positions(size)
-    centre = positions[:, *rng.choice(np.argwhere(tissues[1] > 0.8 * tissues[1].max()))]
+    voxel = np.asarray(rng.choice(np.argwhere(tissues[1] > 0.8 * tissues[1].max())))
+    centre = positions[:, *voxel]
     roughness = 1 + 0.15 * smooth_field(size, 7, rng) + 0.1 * smooth_field(size, 14, rng)
     distance = np.linalg.norm(positions - centre[:, None, None, None], axis=0) * roughness
     oedema = rng.uniform(25, 45)

@@ -192,7 +192,8 @@ def _grow_glioma(tissues: dict[str, Volume], rng: np.random.Generator) -> dict[s
     positions, white = _positions(), tissues["white matter"]
     is_lateral = np.abs(positions[0]) > 18
     is_within_slab = np.abs(positions[2] - _SLAB_CENTRE_MM[2]) < 14
-    centre = positions[:, *rng.choice(np.argwhere((white > 0.95) & is_lateral & is_within_slab))]
+    voxel = np.asarray(rng.choice(np.argwhere((white > 0.95) & is_lateral & is_within_slab)))
+    centre = positions[:, *voxel]
     offsets = (positions - centre[:, None, None, None]) * rng.uniform(0.8, 1.25, (3, 1, 1, 1))
     distance = np.linalg.norm(offsets, axis=0) * np.exp(0.14 * _random_field(22, rng) + 0.05 * _random_field(8, rng))
     radius = rng.uniform(11, 22)

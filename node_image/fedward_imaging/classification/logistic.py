@@ -21,7 +21,7 @@ Classes: TypeAlias = NDArray[np.int64]
 
 def log_probabilities(logits: Floats, counts: Sequence[int]) -> list[Floats]:
     """Return each target's log probabilities (cases, classes). `counts` has each target's number of logits."""
-    found = []
+    found: list[Floats] = []
     for own in np.split(logits.astype(np.float64), list(accumulate(counts))[:-1], axis=1):
         whole = np.hstack([np.zeros_like(own), own]) if own.shape[1] == 1 else own
         found.append(whole - np.logaddexp.reduce(whole, axis=1, keepdims=True))

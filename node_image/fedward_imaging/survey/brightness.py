@@ -28,7 +28,7 @@ def pattern_of(scan: Scan) -> Pattern | None:
     _, width, height, depth = scan.image.shape
     if depth > 1 or min(width, height) < _CELLS:
         return None
-    sums = scan.image[..., 0].sum(axis=0)
+    sums: NDArray[np.floating] = scan.image[..., 0].sum(axis=0)
     for axis, size in enumerate((width, height)):
         starts = np.arange(_CELLS) * size // _CELLS
         sizes = np.diff(starts, append=size)
