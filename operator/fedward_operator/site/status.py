@@ -27,6 +27,7 @@ def build_status(
     if decision.stage is SiteJobStage.RUNNING and started is None:
         started = conditions.show_time(seen.now)
     is_stalled = decision.stage is SiteJobStage.RUNNING and state not in (reasons.TRAINING, reasons.QUEUED)
+    is_stalled = is_stalled or _stays_stalled(seen, decision, of_attempt)
     is_queued = reason is not None and reason.reason in WITHOUT_SLOT
     findings = tuple(_conditions(seen, decision))
     document = {
@@ -47,6 +48,16 @@ def build_status(
     }
     status = SiteJobStatus.model_validate({name: value for name, value in document.items() if value is not None})
     return status.model_dump(mode="json", by_alias=True, exclude_none=True)
+
+
+def _stays_stalled(seen: ObservedSiteJob, decision: SiteJobDecision, before: Mapping[str, Any]) -> bool:
+    """Return whether the job still has its slot, and its trainer had a problem when the schedule's window closed.
+
+    If each window began a new wait, such a job could keep the slot for ever.
+    """
+    is_closed = decision.reason is not None and decision.reason.reason == reasons.OUTSIDE_WINDOW
+    had_problem = "stalledSince" in before and before.get("state") != reasons.STARTING
+    return is_closed and had_problem and seen.is_selected
 
 
 def _requeued(seen: ObservedSiteJob, before: Mapping[str, Any]) -> Any:

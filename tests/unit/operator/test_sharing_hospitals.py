@@ -285,3 +285,13 @@ def test_with_a_hub_that_gives_no_turns_a_running_job_keeps_its_slot_and_the_old
     jobs = [Candidate(name, created, None, name == "running") for name, created in (("new", "2"), ("old", "1"))]
     places = allocate(1, [*jobs, Candidate("running", "3", None, has_trainer=True)], NOW)
     assert {name: place.position for name, place in places.items()} == {"running": None, "old": 1, "new": 2}
+
+
+def test_a_pod_without_a_node_does_not_keep_its_slot_through_windows_shorter_than_the_patience():
+    world = World()
+    world.windows = {NORTH: 0}
+    world.submit("broken", [NORTH]).parts[NORTH].is_broken = True
+    world.run(3)
+    world.submit("sound", [NORTH])
+    world.run(3 * WINDOW)
+    assert world.completed == ["sound"]
