@@ -8,12 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from hack import forks
 from hack.federation import helm
-from hack.federation.commands import kubectl_of
 from hack.federation.operators import GROUP, OPERATOR_MODULES, end_pod, make, names
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import PATIENCE_S, wait_until
 
+from fedward_cli.cluster.kubectl import kubectl
 from fedward_cli.cluster.sites import invite
 
 pytestmark = pytest.mark.cluster
@@ -33,6 +33,7 @@ def plane(tmp_path, monkeypatch):
     (tmp_path / "north.yaml").write_text((helm.VALUES / "site/defaults.yaml").read_text())
     plane = ControlPlane(binaries(), tmp_path / "plane", api_servers=3)
     monkeypatch.setenv("KUBECONFIG", str(plane.admin_kubeconfig))
+    monkeypatch.setenv("PATH", str(binaries()), prepend=":")
     monkeypatch.chdir(tmp_path)
     try:
         plane.start()
@@ -72,7 +73,6 @@ def test_a_site_is_installed_with_its_policy_and_a_hub_beside_it(plane, binary):
 
 
 def test_sites_share_the_definitions_of_a_new_hub_unless_these_are_older(plane, tmp_path):
-    kubectl = kubectl_of(plane)
     plane.start_install_hook()
     # In place of the controller manager.
     kubectl(["create", "configmap", "kube-root-ca.crt", "-n", "fedward", f"--from-file=ca.crt={plane.authority.ca}"])
