@@ -20,6 +20,7 @@ VERSIONS = {
     "0.4.0": "0a8502be",
     "0.5.0": "94b1868a",
     "0.6.0": "84bfaa1d",
+    "0.7.0": "6db2e44b",
 }
 """The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())
