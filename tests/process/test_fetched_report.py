@@ -131,6 +131,20 @@ def test_report_and_model_card_repeat_the_jobs_warnings_about_the_data(ran, tmp_
         assert ("SlicesSkipped, with a count of 12" in text) == bool(message)
 
 
+def test_the_records_in_the_status_count_instead_of_a_shortened_summary(ran, tmp_path):
+    cluster = Cluster(ran[0], tmp_path / "volume")
+    status = cluster.job["status"]
+    status["conditions"].append({"type": "DatasetsValid", "status": "True", "reason": "WarningsFound", "message": "no"})
+    status["dataWarnings"] = [{"code": "LabelMapEmpty", "sites": ["north", "south"], "count": 19}]
+
+    fetched(cluster, tmp_path / "fetched")
+
+    findings = {each.code: each for each in read_result(tmp_path / "fetched").findings}
+    assert findings["LabelMapEmpty"].sites == ("north", "south")
+    assert "19" in findings["LabelMapEmpty"].message
+    assert "WarningsFound" not in findings
+
+
 def test_report_and_tracker_have_the_same_findings_each_with_its_own_code(ran, tmp_path):
     cluster = Cluster(ran[0], tmp_path / "volume")
     status = cluster.job["status"]

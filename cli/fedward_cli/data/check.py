@@ -17,7 +17,8 @@ from fedward_imaging.datasets.refusals import at_site, descriptions_for
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.comparison import Difference, compare_sites
+from fedward_protocol.datasets.comparison import compare_sites
+from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -29,7 +30,7 @@ class CheckReport:
 
     data: Data
     surveys: dict[Path, Survey]
-    differences: list[Difference]
+    differences: list[DataWarning]
     targets: Wanted = field(default_factory=dict)
 
     @property
@@ -42,7 +43,8 @@ class CheckReport:
 
     def json(self) -> str:
         datasets = [_document(folder, each) for folder, each in self.surveys.items()]
-        return json.dumps({"datasets": datasets, "differences": list(map(asdict, self.differences))}, indent=2)
+        differences = [each.model_dump(by_alias=True, exclude_defaults=True) for each in self.differences]
+        return json.dumps({"datasets": datasets, "differences": differences}, indent=2)
 
 
 def check_folders(

@@ -26,13 +26,16 @@ def write_cluster_job(
 
     Args:
         status: The job's `state`, `attempt`, `startTime`, `completionTime` and `conditions`, the `reason` and `message`
-            of its failure, and its `image` if it has its own. Only `state` is required.
+            of its failure, its `dataWarnings`, and its `image` if it has its own. Only `state` is required.
         history: The aggregator's messages, the status first.
         model: The delivered model, if there is one.
     """
     current = status.get("conditions") or ()
     inspected = conditions.find(current, "DatasetsValid") or {}
-    if inspected.get("reason") == reasons.WARNINGS_FOUND:
+    if records := status.get("dataWarnings"):
+        warnings = (_warning(each["code"], each["sites"], each.get("count")) for each in records)
+        write_record(folder.out / WARNINGS, Warnings(warnings=tuple(warnings)))
+    elif inspected.get("reason") == reasons.WARNINGS_FOUND:
         write_record(folder.out / WARNINGS, Warnings(warnings=tuple(data_warnings(inspected.get("message", "")))))
     doubts = conditions.find(current, cautions.CONDITION)
     failure = Problem(reason=status.get("reason") or "Unknown", detail=status.get("message") or "")
@@ -47,20 +50,25 @@ def write_cluster_job(
     return write_ended_job(folder, attempt, started_at, ending, history, model, status.get("image"))
 
 
+def _warning(code: str, sites: Iterable[str], count: int | None = None) -> DataWarning:
+    message = f"the comparison of the hospitals' data reported {code}"
+    if count is not None:
+        message = f"the inspection of the data reported {code}, with a count of {count}"
+    return DataWarning(code=code, sites=tuple(sites), message=message, remedy=_REMEDY)
+
+
 def data_warnings(summary: str) -> Iterator[DataWarning]:
     """Parse the hub's summary of the data, such as `SpacingDiffers (north, south); north: LabelMapEmpty 9`.
 
+    This serves only jobs that a hub before release 0.8 has planned, whose status has no `dataWarnings`.
     A part in another form, such as the end of a shortened summary, keeps its text under the code WarningsFound.
     """
     for part in filter(None, summary.split("; ")):
         if found := _DIFFERENCE.fullmatch(part):
-            message = f"the comparison of the hospitals' data reported {found['code']}"
-            sites = tuple(found["sites"].split(", "))
-            yield DataWarning(code=found["code"], sites=sites, message=message, remedy=_REMEDY)
+            yield _warning(found["code"], found["sites"].split(", "))
         elif found := _COUNTS.fullmatch(part):
             for code, count in map(str.split, found["counts"].split(", ")):
-                message = f"the inspection of the data reported {code}, with a count of {count}"
-                yield DataWarning(code=code, sites=(found["site"],), message=message, remedy=_REMEDY)
+                yield _warning(code, [found["site"]], int(count))
         else:
             message = f"the hospitals' data had further warnings: {part}"
             yield DataWarning(code=reasons.WARNINGS_FOUND, sites=(), message=message, remedy=_REMEDY)

@@ -8,28 +8,9 @@ from typing import Any
 
 from pydantic import Field
 
-from fedward_cli.records.files import CONFIGURATION, WARNINGS, Count, Record, parse
+from fedward_cli.records.files import CONFIGURATION, WARNINGS, Record, parse
 from fedward_protocol.datasets.comparison import any_of
-
-
-class DataWarning(Record):
-    """A problem of a site's data, or a difference between sites. It names no case, because reports are passed on."""
-
-    code: str
-    sites: tuple[str, ...]
-    message: str
-    remedy: str = ""
-    statement: str = ""
-    """The message without its number of cases, which is in `skipped` or `affected`; empty in older files."""
-    skipped: Count = 0
-    affected: Count = 0
-    alternatives: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
-    """The statements that `statement` joins, if each affected case has only some of them."""
-
-    @property
-    def fact(self) -> tuple[str, str]:
-        """The code and text that identify this warning. Sites' warnings for which both are equal are shown as one."""
-        return self.code, "" if self.alternatives else self.statement or self.message
+from fedward_protocol.datasets.data_warnings import DataWarning as DataWarning
 
 
 def common_statement(warnings: Sequence[DataWarning]) -> str:

@@ -88,6 +88,7 @@ class FederatedJobStatusDict(TypedDict, total=False):
     evaluatedRound: int
     model: ModelInStatusDict
     choices: list[ChoiceInStatusDict]
+    dataWarnings: list[DataWarningInStatusDict]
     sites: list[SiteInJobDict]
     conditions: list[ConditionDict]
 
@@ -107,6 +108,13 @@ class ConditionDict(TypedDict, total=False):
     lastTransitionTime: str
     reason: str
     message: str
+
+
+@final
+class DataWarningInStatusDict(TypedDict, total=False):
+    code: str
+    sites: list[str]
+    count: int
 
 
 @final

@@ -10,7 +10,7 @@ from enum import Enum
 from fedward_operator.api.job import (
     FederatedJobSpec,
 )
-from fedward_operator.api.typed_dicts import ChoiceInStatusDict, FederatedJobStatusDict
+from fedward_operator.api.typed_dicts import ChoiceInStatusDict, DataWarningInStatusDict, FederatedJobStatusDict
 from fedward_operator.conditions import find
 from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubSiteJobView
@@ -54,12 +54,14 @@ class PlanNotes:
         choices: the settings that `model.auto` chose.
         warnings: the warnings about the sites' data when the plan was made; None if no site shared statistics.
         cautions: the warnings about the plan's settings.
+        data_warnings: the records that `warnings` summarises; empty if a release before 0.8 made the plan.
     """
 
     rounds: int
     choices: Sequence[ChoiceInStatusDict]
     warnings: str | None
     cautions: str = ""
+    data_warnings: Sequence[DataWarningInStatusDict] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +108,8 @@ class Observed:
         checked = find(self.status.get("conditions") or (), "DatasetsValid")
         warnings = checked.get("message", "") if checked else None
         doubts = (find(self.status.get("conditions") or (), cautions.CONDITION) or {}).get("message", "")
-        known = PlanNotes(self.status.get("rounds", 0), self.status.get("choices", ()), warnings, doubts)
+        records = self.status.get("dataWarnings", ())
+        known = PlanNotes(self.status.get("rounds", 0), self.status.get("choices", ()), warnings, doubts, records)
         return self.new_notes or known
 
     @property

@@ -193,6 +193,8 @@ class Planner:
         warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
         if warnings is not None:
             files["warnings.txt"] = warnings
+        if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
+            files["warnings.json"] = json.dumps(records)
         if doubts := cautions(given_fields(spec), plan, earlier, shared.statistics.values(), capabilities):
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
@@ -259,7 +261,8 @@ def _digest(plan: str) -> str:
 def _reference(files: Mapping[str, str]) -> PlanReference:
     plan = Plan.parse(files["plan.json"].encode())
     choices = json.loads(files.get("choices.json", "[]"))
-    notes = PlanNotes(plan.rounds.count, choices, files.get("warnings.txt"), files.get("cautions.txt", ""))
+    records = json.loads(files.get("warnings.json", "[]"))
+    notes = PlanNotes(plan.rounds.count, choices, files.get("warnings.txt"), files.get("cautions.txt", ""), records)
     return PlanReference(plan.sites, plan.digest().hex(), files["plan.json"], notes=notes)
 
 

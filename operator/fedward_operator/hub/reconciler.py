@@ -163,6 +163,8 @@ class HubReconciler:
         plan = await self._client.find(kinds.CONFIG_MAP, owner.namespace, naming.plan(owner.name))
         if plan is not None and (choices := (plan.get("data") or {}).get("choices.json")):
             status["choices"] = json.loads(choices)
+        if plan is not None and (warnings := (plan.get("data") or {}).get("warnings.json")):
+            status["dataWarnings"] = json.loads(warnings)
         await self._writer.write(owner.metadata, before, status)
         _log.info("a restored job continues", extra={"job": "/".join(owner.key), "attempt": status["attempt"]})
 

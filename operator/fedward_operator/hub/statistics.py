@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -9,14 +10,20 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedward_autoconfig.channels import are_shared
 from fedward_operator import reasons
+from fedward_operator.api.job.status import MOST_DATA_WARNINGS
 from fedward_operator.api.site import PublishedDataset
+from fedward_operator.api.typed_dicts import DataWarningInStatusDict
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.pods import Problem
 from fedward_protocol.datasets.comparison import compare_sites, solved_by
+from fedward_protocol.datasets.data_warnings import DataWarning
+from fedward_protocol.datasets.inspection import Problem as CaseProblem
 from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
+_KNOWN_CODES = frozenset((*NoticeCode, *CaseProblem))
 _UNREADABLE = "this hub cannot read the statistics, so upgrade it"
 
 
@@ -51,14 +58,50 @@ class SharedData:
         """
         if not self.statistics:
             return None
+        differences, counts = self._unsolved(resamples, resizes, targets, channels)
+        texts = [f"{each.code} ({', '.join(each.sites)})" for each in differences]
+        texts += [f"{site}: {show_counts(own)}" for site, own in counts.items() if own]
+        return "; ".join(dict.fromkeys(texts))[:4096]
+
+    def records(
+        self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = (), channels: Sequence[str] = ()
+    ) -> list[DataWarningInStatusDict]:
+        """Return the warnings of `summary` for the job's status, with one record for each code.
+
+        They have no messages, which would show a site's statistics to everyone who can read the job.
+        """
+        if not self.statistics:
+            return []
+        differences, counts = self._unsolved(resamples, resizes, targets, channels)
+        sites: dict[str, set[str]] = defaultdict(set)
+        totals: Counter[str] = Counter()
+        for difference in differences:
+            sites[difference.code].update(difference.sites)
+        for site, own in counts.items():
+            totals.update(own)
+            for code in own:
+                sites[code].add(site)
+        records = []
+        # A site that invents codes must not push those of other sites out of the list.
+        for code in sorted(sites, key=lambda code: code not in _KNOWN_CODES)[:MOST_DATA_WARNINGS]:
+            record = DataWarningInStatusDict(code=code, sites=sorted(sites[code]))
+            if code in totals:
+                record["count"] = totals[code]
+            records.append(record)
+        return records
+
+    def _unsolved(
+        self, resamples: bool, resizes: bool, targets: Collection[str], channels: Sequence[str]
+    ) -> tuple[list[DataWarning], dict[str, dict[str, int]]]:
+        """Return the differences between the sites that a job leaves unsolved, and each site's counts by code."""
         shares_channels = are_shared(channels, self.statistics.values())
         solved = solved_by(resamples=resamples, resizes=resizes, shares_channels=shares_channels)
         differences = [each for each in compare_sites(self.statistics, targets) if each.code not in solved]
-        texts = [f"{each.code} ({', '.join(each.sites)})" for each in differences]
-        for site, warnings in self.warnings.items():
-            if counts := {code: count for code, count in warnings.items() if code not in solved}:
-                texts.append(f"{site}: {show_counts(counts)}")
-        return "; ".join(dict.fromkeys(texts))[:4096]
+        counts = {
+            site: {code: count for code, count in own.items() if code not in solved}
+            for site, own in self.warnings.items()
+        }
+        return differences, counts
 
 
 def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> SharedData:

@@ -150,6 +150,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "rounds": seen.rounds,
         "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
         "choices": seen.notes.choices or None,
+        "dataWarnings": seen.notes.data_warnings or None,
         "metrics": metrics,
         "score": None if is_untrained else (metrics or {}).get(evaluation_of(seen.spec).metric),
         "evaluatedRound": evaluated_round,

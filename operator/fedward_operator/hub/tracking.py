@@ -123,6 +123,7 @@ class TrackerReconciler:
             "reason": decision.why and decision.why.reason,
             "message": decision.why and decision.why.message,
             "conditions": [each for each in status.get("conditions") or () if each["type"] in _REPORTED],
+            "dataWarnings": status.get("dataWarnings"),
         }
         try:
             await self._client.apply(kinds.NETWORK_POLICY, network_policy(owner, self._settings), force=True)

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.data_warnings import DataWarning, between_sites
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
@@ -30,11 +31,7 @@ _Labels = list[dict[str, LabelStatistics]]
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A warning that the data sets of several sites differ in a way that can harm a common model.
-
-    Attributes:
-        sites: the sorted names of the sites that lack something, or of all compared sites if none is at fault.
-    """
+    """The form of a `DataWarning` between sites up to release 0.7. It remains for programs that create one."""
 
     code: NoticeCode
     sites: tuple[str, ...]
@@ -42,7 +39,7 @@ class Difference:
     remedy: str
 
 
-def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str] = ()) -> list[Difference]:
+def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str] = ()) -> list[DataWarning]:
     """Compare dimensions, spacing, channels, intensities and labels. The order of the sites has no effect.
 
     With `targets`, or if the sites have classes and no labels to segment, classes are compared instead of labels.
@@ -74,7 +71,7 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
     ]
 
 
-def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Difference]:
+def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[DataWarning]:
     """Return warnings about each of `targets` whose classes differ between the sites in their names or frequencies."""
     return [difference for target in targets for difference in _classes(sites, target)]
 
@@ -118,11 +115,11 @@ def solved_by(*, resamples: bool, resizes: bool, shares_channels: bool = False) 
     return tuple(solved)
 
 
-def _grids(sites: _Sites) -> Iterator[Difference]:
+def _grids(sites: _Sites) -> Iterator[DataWarning]:
     dimensions = {site: f"{len(each.spacing)}D" for site, each in sites.items()}
     if len(set(dimensions.values())) > 1:
         remedy = "Train separate jobs, or export the volumes as slices."
-        yield Difference(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
+        yield between_sites(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
         return
     axes = zip(*(each.spacing for each in sites.values()), strict=True)
     if not any(max(axis) > SPACING_RATIO * min(axis) for axis in axes):
@@ -132,14 +129,14 @@ def _grids(sites: _Sites) -> Iterator[Difference]:
             f"the pictures at {listed(in_pixels)} have no spacing, so they cannot be resampled to the others' scale"
         )
         remedy = "Set training.resize to true, so that every picture is shown whole, or export them with their spacing."
-        yield Difference(NoticeCode.UNITS_DIFFER, tuple(sites), message, remedy)
+        yield between_sites(NoticeCode.UNITS_DIFFER, tuple(sites), message, remedy)
     else:
         spacings = {site: f"{per_axis(each.spacing)} mm" for site, each in sites.items()}
         message = f"the spacing is {_by_site(spacings)}"
-        yield Difference(NoticeCode.SPACING_DIFFERS, tuple(sites), message, RESAMPLE)
+        yield between_sites(NoticeCode.SPACING_DIFFERS, tuple(sites), message, RESAMPLE)
 
 
-def _channels(sites: _Sites) -> Iterator[Difference]:
+def _channels(sites: _Sites) -> Iterator[DataWarning]:
     channels: dict[str, dict[str, ChannelStatistics]] = defaultdict(dict)
     for site, each in sites.items():
         for channel in each.channels:
@@ -151,12 +148,12 @@ def _channels(sites: _Sites) -> Iterator[Difference]:
             "Give equal channels one name in dataset.json. If a site has no such scans, an automatic segmentation job "
             "trains with what there is; for other jobs, set data.modalities to those that all sites have."
         )
-        yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
+        yield between_sites(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
     for name, found in channels.items():
         yield from _intensities(name, found)
 
 
-def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[Difference]:
+def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[DataWarning]:
     # Other channels are scaled scan by scan, so their range does not matter: in MRI it varies by powers of ten.
     calibrated = {site: channel for site, channel in sites.items() if channel.hounsfield}
     if not calibrated:
@@ -164,21 +161,21 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[
     if others := tuple(site for site in sites if site not in calibrated):
         message = f"channel {name} holds Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
         remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
-        yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
+        yield between_sites(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
     darkest = min(calibrated.values(), key=lambda channel: channel.mean)
     brightest = max(calibrated.values(), key=lambda channel: channel.mean)
     if brightest.mean - darkest.mean > max(_CONTRAST, darkest.std + brightest.std):
         means = {site: f"{channel.mean:.0f} HU" for site, channel in calibrated.items()}
         message = f"the mean of channel {name} within the labels is {_by_site(means)}"
         remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
-        yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
+        yield between_sites(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
 
 
 def _name(label: Mapping[str, LabelStatistics]) -> str:
     return next(iter(label.values())).name
 
 
-def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
+def _label_names(sites: _Sites, labels: _Labels) -> Iterator[DataWarning]:
     missing: dict[tuple[str, ...], list[str]] = defaultdict(list)
     for site in sites:
         if names := tuple(_name(label) for label in labels if site not in label):
@@ -189,10 +186,10 @@ def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
             'Give the same names under "labels" in each site\'s dataset.json. A site that has not drawn a label also '
             'lists it under "undrawn". To learn only the common labels, name them in the job\'s data.regions.'
         )
-        yield Difference(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
+        yield between_sites(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
 
 
-def _label_values(labels: _Labels) -> Iterator[Difference]:
+def _label_values(labels: _Labels) -> Iterator[DataWarning]:
     differing = [label for label in labels if len({each.value for each in label.values()}) > 1]
     if not differing:
         return
@@ -206,10 +203,10 @@ def _label_values(labels: _Labels) -> Iterator[Difference]:
         "A MONAI bundle, or a program that opens the masks itself, needs the same values at all sites."
     )
     sites = sorted({site for label in differing for site in label})
-    yield Difference(NoticeCode.LABEL_VALUES_DIFFER, tuple(sites), message, remedy)
+    yield between_sites(NoticeCode.LABEL_VALUES_DIFFER, tuple(sites), message, remedy)
 
 
-def _label_use(labels: _Labels) -> Iterator[Difference]:
+def _label_use(labels: _Labels) -> Iterator[DataWarning]:
     unused: dict[str, list[str]] = defaultdict(list)
     for label in labels:
         drawn = {site: each for site, each in label.items() if each.drawn}
@@ -222,17 +219,17 @@ def _label_use(labels: _Labels) -> Iterator[Difference]:
         remedy = (
             'If its scans show them, list them under "undrawn" in its dataset.json, or the model learns to miss them.'
         )
-        yield Difference(NoticeCode.LABEL_USE_DIFFERS, (site,), message, remedy)
+        yield between_sites(NoticeCode.LABEL_USE_DIFFERS, (site,), message, remedy)
 
 
-def _overlap(sites: _Sites) -> Iterator[Difference]:
+def _overlap(sites: _Sites) -> Iterator[DataWarning]:
     kinds = {site: "can overlap" if each.overlapping else "exclude each other" for site, each in sites.items()}
     if len(set(kinds.values())) > 1:
         remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
-        yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
+        yield between_sites(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
 
 
-def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[Difference]:
+def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[DataWarning]:
     found = {
         site: next((each.classes for each in targets if class_name(each.name) == class_name(target)), ())
         for site, targets in sites.items()
@@ -243,7 +240,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
         held = {site: listed((names[key] for key in keys), separator=" + ") or "none" for site, keys in counts.items()}
         message = f'the classes of "{target}" are {_by_site(held)}'
         remedy = "A site may lack a class. If two names mean the same, use one of them at every site."
-        yield Difference(NoticeCode.CLASSES_DIFFER, lacking, message, remedy)
+        yield between_sites(NoticeCode.CLASSES_DIFFER, lacking, message, remedy)
     totals = {site: sum(filter(None, each.values())) for site, each in counts.items() if None not in each.values()}
     # Of two classes, each has the other's share.
     for key in sorted(names)[1:] if len(names) == 2 else sorted(names):
@@ -255,7 +252,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
                 "Check that the sites define the classes alike. A model can learn to recognise the site instead, "
                 "so judge it by the scores of each site."
             )
-            yield Difference(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy)
+            yield between_sites(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy)
 
 
 def _differ_strongly(first: tuple[int, int], second: tuple[int, int]) -> bool:

@@ -1388,6 +1388,32 @@ spec:
                       type: string
                       description: Why it was chosen
                       maxLength: 512
+              dataWarnings:
+                type: array
+                description: Warnings about the data when the plan was made, by code
+                maxItems: 128
+                items:
+                  type: object
+                  description: A warning about the data of the sites that share statistics.
+                  required:
+                  - code
+                  - sites
+                  properties:
+                    code:
+                      type: string
+                      description: For example LabelMapEmpty or LabelsDiffer
+                      pattern: ^[A-Za-z]{1,64}$
+                    sites:
+                      type: array
+                      description: Sites that it concerns
+                      maxItems: 256
+                      items:
+                        type: string
+                        pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                    count:
+                      type: integer
+                      description: Sum of their counts; a difference between sites has none
+                      minimum: 0
               sites:
                 type: array
                 description: Selected sites

@@ -13,6 +13,7 @@ from fedward_protocol.plan import MOST_METRICS, MOST_REGIONS, Name
 MetricName = Annotated[str, Field(max_length=64)]
 MOST_JOB_METRICS = 2 * MOST_REGIONS + MOST_METRICS
 MOST_CHOICES = 64
+MOST_DATA_WARNINGS = 128
 LONGEST_CHOICE = 512
 LONGEST_VERDICT = 512
 
@@ -64,6 +65,14 @@ class ChoiceInStatus(Resource):
     reason: str = Field(max_length=LONGEST_CHOICE, description="Why it was chosen")
 
 
+class DataWarningInStatus(Resource):
+    """A warning about the data of the sites that share statistics."""
+
+    code: CamelCase = Field(description="For example LabelMapEmpty or LabelsDiffer")
+    sites: tuple[Name, ...] = Field(max_length=256, description="Sites that it concerns")
+    count: int | None = Field(None, ge=0, description="Sum of their counts; a difference between sites has none")
+
+
 class FederatedJobStatus(Resource):
     """Status of a FederatedJob."""
 
@@ -95,6 +104,9 @@ class FederatedJobStatus(Resource):
     model: ModelInStatus | None = Field(None, description="Best model, or the last one if evaluation.metric is empty")
     choices: tuple[ChoiceInStatus, ...] | None = Field(
         None, max_length=MOST_CHOICES, description="What model.auto chose, and why"
+    )
+    data_warnings: tuple[DataWarningInStatus, ...] | None = Field(
+        None, max_length=MOST_DATA_WARNINGS, description="Warnings about the data when the plan was made, by code"
     )
     sites: tuple[SiteInJob, ...] = Field(
         (), max_length=256, description="Selected sites", json_schema_extra=keyed_by("name")

@@ -208,6 +208,7 @@ async def test_a_condition_shows_differences_between_sites(hub):
         join(hub, site, sharing(statistics(labels=3 if site == "east" else 2)))
     await settle(hub, spec())
     assert "LabelsDiffer" in find(hub.api.status["conditions"], "DatasetsValid")["message"]
+    assert hub.api.status["dataWarnings"] == [{"code": "LabelsDiffer", "sites": sorted(set(SITES) - {"east"})}]
 
 
 async def test_a_deleted_plan_is_never_replaced_by_another(hub):

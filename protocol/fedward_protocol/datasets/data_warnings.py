@@ -1,0 +1,39 @@
+"""The record of a warning about the sites' data, which the data check, the hub and a run's report share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated
+
+from pydantic import BaseModel, ConfigDict, Field
+from pydantic.alias_generators import to_camel
+
+_Count = Annotated[int, Field(ge=0, lt=2**64)]
+
+
+class DataWarning(BaseModel):
+    """A problem of a site's data, or a difference between sites. It names no case, because reports are passed on."""
+
+    model_config = ConfigDict(frozen=True, extra="ignore", alias_generator=to_camel, populate_by_name=True)
+
+    code: str
+    sites: tuple[str, ...]
+    """Of a difference, the sites that lack something, or all compared sites if none is at fault."""
+    message: str
+    remedy: str = ""
+    statement: str = ""
+    """The message without its number of cases, which is in `skipped` or `affected`; empty in older files."""
+    skipped: _Count = 0
+    affected: _Count = 0
+    alternatives: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
+    """The statements that `statement` joins, if each affected case has only some of them."""
+
+    @property
+    def fact(self) -> tuple[str, str]:
+        """The code and text that identify this warning. Sites' warnings for which both are equal are shown as one."""
+        return self.code, "" if self.alternatives else self.statement or self.message
+
+
+def between_sites(code: str, sites: Iterable[str], message: str, remedy: str) -> DataWarning:
+    """Return a warning that the data sets of several sites differ in a way that can harm a common model."""
+    return DataWarning(code=code, sites=tuple(sites), message=message, remedy=remedy)
