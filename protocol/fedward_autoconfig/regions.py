@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import re
-import unicodedata
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -14,13 +13,13 @@ from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.label_values import matching_labels, paint_regions
 from fedward_protocol.datasets.labels import ALL_REGIONS_UNDRAWN, label_name
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.letters import base_letters
 from fedward_protocol.plan import MOST_METRICS, needed_metrics
 
 _LONGEST_NAME = 32
 _BRATS_LABELS = {"wt": ("whole tumour", "oedema"), "tc": ("tumour core", "core"), "et": ("enhancing",)}
 """For each BraTS region, the possible names of the label that lies in it but outside the next smaller region."""
 _BRATS_PARTS = ["core", "enhancing", "oedema"]
-_WITHOUT_DECOMPOSITION = str.maketrans({"ß": "ss", "æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ı": "i"})
 
 Regions = Mapping[str, Sequence[str]]
 
@@ -191,9 +190,7 @@ def name_regions(labels: Sequence[LabelStatistics], beside: Iterable[str] = ()) 
 
 
 def _ascii_name(label: LabelStatistics) -> str:
-    letters = unicodedata.normalize("NFKD", label.name.translate(_WITHOUT_DECOMPOSITION))
-    unaccented = "".join(letter for letter in letters if not unicodedata.combining(letter))
-    name = re.sub(r"[^A-Za-z0-9_.-]+", "_", unaccented).strip("_.-")
+    name = re.sub(r"[^A-Za-z0-9_.-]+", "_", base_letters(label.name)).strip("_.-")
     if not name[:1].isalpha():
         name = f"label_{name or label.value}"
     return name[:_LONGEST_NAME]
