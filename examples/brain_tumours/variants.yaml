@@ -1,4 +1,4 @@
-# The experiment of Li et al. (2019), arXiv:1910.00962, for any folder of 13 sites:
+# The experiment of Li et al. (2019), arXiv:1910.00962, for a folder of sites:
 #
 #   fedward compare sites --variants examples/brain_tumours/variants.yaml --effort quick --out paper
 #
@@ -6,7 +6,7 @@
 pooled:
   title: all scans in one place
 federated:
-  title: 13 sites
+  title: federated
 largest:
   title: the largest site alone
   training: alone
@@ -14,27 +14,27 @@ largest:
 small:
   title: a small site alone
   training: alone
-  site: 9
+  site: 9  # lower this rank if you have fewer sites
 share-10:
-  title: 13 sites, sharing 10 %
+  title: federated, sharing 10 %
   set:
     privacy.filters: [{name: percentile, keep: 0.1}]
 private:
-  title: 13 sites, ε = 8
+  title: federated, ε = 8
   set:
     training.differentialPrivacy.targetEpsilon: 8
 shared-noise:
-  title: 13 sites, ε = 8, shared noise
+  title: federated, ε = 8, shared noise
   set:
     training.differentialPrivacy.targetEpsilon: 8
     training.differentialPrivacy.sharedNoise.colludingSites: 1
 
 # The paper's other two ways to share less. Remove the # to add them.
 # share-40:
-#   title: 13 sites, sharing 40 %
+#   title: federated, sharing 40 %
 #   set:
 #     privacy.filters: [{name: percentile, keep: 0.4}]
 # svt:
-#   title: 13 sites, sparse vector technique
+#   title: federated, sparse vector technique
 #   set:
 #     privacy.filters: [{name: svt, keep: 0.4, clip: 0.01}]
