@@ -13,6 +13,7 @@ from pydantic import BaseModel
 from fedward_autoconfig.inheritance import EarlierModel
 from fedward_cli.errors import InputError
 from fedward_cli.folders.earlier_bundles import read_earlier_bundle
+from fedward_cli.folders.grid_channel import read_grid_channel
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
 from fedward_cli.records import Record, parse
@@ -37,6 +38,7 @@ class TrainedModel:
         has_label_names: Whether the plan has the labels of each region; a bundle of version 0.1 names only regions.
         has_local_layers: Whether the weights include a site's values of `model.local`.
         thresholds: A classifier's decision thresholds, by class key.
+        grid_channel: The channel onto whose grid the training scans were resampled; empty if none is known.
     """
 
     plan: Plan
@@ -45,6 +47,7 @@ class TrainedModel:
     has_label_names: bool = True
     has_local_layers: bool = False
     thresholds: Mapping[str, float] = field(default_factory=dict)
+    grid_channel: str = ""
 
 
 class _Versioned(BaseModel):
@@ -194,7 +197,7 @@ def _find(path: Path) -> TrainedModel:
     task = plan.model.built_in_task
     if task and task.needs_bundle and run.model.is_file():
         return _open_bundle(run.bundle)  # it has the thresholds, and the backbone of a linear head
-    return TrainedModel(plan, run.model, run)
+    return TrainedModel(plan, run.model, run, grid_channel=read_grid_channel(run.bundle))
 
 
 def _has_plan(run: Folder) -> bool:
@@ -239,4 +242,6 @@ def _open_bundle(bundle: Path) -> TrainedModel:
     if parse(_Versioned, text, str(file)).version > 1:
         raise InputError(f"{file}: is from a newer Fedward; upgrade this one")
     description = parse(Description, text, str(file))
-    return TrainedModel(description.plan(), bundle / _WEIGHTS, thresholds=description.thresholds)
+    return TrainedModel(
+        description.plan(), bundle / _WEIGHTS, thresholds=description.thresholds, grid_channel=read_grid_channel(bundle)
+    )

@@ -15,8 +15,10 @@ from typing import Any, Literal
 
 from fedward_autoconfig.private_segmentation import unscored_warning
 from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
+from fedward_cli.folders.grid_channel import write_grid_channel
 from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.folders.stripping import strip_weights
+from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.observation import losses, unchanged
 from fedward_cli.observation.evaluations import departures, evaluations_of, gaps
 from fedward_cli.observation.observe import History
@@ -292,6 +294,8 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
         write_files(folder.out / "program", plan.model.script.paths())
     elif commands := commands_of(plan):
         commands.write_bundle(folder, plan, status.thresholds)
+        trained_on = [path for site, path in data_folders_of(folder).items() if not plan.is_external(site)]
+        write_grid_channel(folder.bundle, plan, trained_on)
     else:
         write_monai_bundle(folder, plan)
     whole = folder.model if plan.model.script else folder.bundle / WEIGHTS

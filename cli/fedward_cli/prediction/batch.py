@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -135,12 +135,13 @@ def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None)
     """
     if missing := [path for path in inputs if not path.exists()]:
         raise InputError(*(f"{path}: there is no such file or folder" for path in missing))
-    dicom = find_dicom(inputs, model.plan, rules)
+    dicom = find_dicom(inputs, model.plan, rules, model.grid_channel)
     try:
         channels = wanted_channels(model.plan.data)
         cases = find_scans(dicom.others, channels)
         if model.plan.training.channel_dropout:
             cases = with_incomplete_scans(cases, dicom.others, channels)
+        cases = [replace(case, grid_channel=case.grid_channel or model.grid_channel) for case in cases]
         account = account_of_inputs(inputs, cases, dicom.files)
     except RefusedError as error:
         raise InputError(error.detail or str(error)) from error

@@ -56,8 +56,10 @@ class DicomInputs:
     files: set[Path] = field(default_factory=set)
 
 
-def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> DicomInputs:
+def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None, grid_channel: str = "") -> DicomInputs:
     """Separate DICOM from the other inputs, and choose the series that fit the model's channels.
+
+    `grid_channel` is the model's. It gives the grid, unless a dataset.json beside the scans names another.
 
     Raises:
         InputError: the rules are invalid or needed, or no series fits.
@@ -90,7 +92,7 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
     for study in group_studies(group_series(headers)):
         choice = choose_scans(study, channels, trust_positions=bool(rules and rules.trust_positions))
         for chosen in choice.scans:
-            scan = _on_its_grid(chosen, plan, rules, found.warnings)
+            scan = _on_its_grid(chosen, plan, rules, grid_channel, found.warnings)
             first = next(iter(scan.values()))
             case = DicomCase("", _shown(first.slices[0].header.source), None, scan=scan, rules=channels)
             found.cases.append((_named_after(first.series), case))
@@ -103,12 +105,12 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
     return found
 
 
-def _on_its_grid(scan: Scan, plan: Plan, rules: Rules | None, warnings: list[str]) -> Scan:
+def _on_its_grid(scan: Scan, plan: Plan, rules: Rules | None, of_model: str, warnings: list[str]) -> Scan:
     """Put the channel first that gives the grid, and add a warning once if training may have used another one."""
     if len(scan) == 1:
         return scan
     source = next(iter(scan.values())).slices[0].header.source
-    declared = declared_grid_channel(_file_of(source).parent.resolve())
+    declared = declared_grid_channel(_file_of(source).parent.resolve()) or of_model
     scan = with_grid_first(scan, declared, rules)
     first = next(iter(scan))
     if plain_channel(first) == declared:

@@ -32,7 +32,10 @@ from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOST_OF_BORDER = 0.75
-_RESAMPLE = 'If their positions are right, add "resampleTo": "CHANNEL" to a dataset.json in the folder instead'
+_RESAMPLE = (
+    'If their positions are right, add "resampleTo": "CHANNEL" to a dataset.json in the folder instead, '
+    "with the channel on which the masks for training are drawn"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,50 @@
+"""Keep with a model the channel onto whose grid its training scans were resampled ("resampleTo" in dataset.json)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from fedward_autoconfig.channels import RGB
+from fedward_cli.records import Record, parse, write_record
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import RefusedError
+
+_FILE = "configs/grid.json"
+"""It has a file of its own, because earlier releases refuse an unknown field in `configs/fedward.json`."""
+
+
+class _Grid(Record):
+    resample_to: str
+
+
+def write_grid_channel(bundle: Path, plan: Plan, folders: Iterable[Path]) -> None:
+    """Record in a bundle the channel that these data sets declare, if any. If they differ, most cases decide."""
+    if len(plan.data.modalities) < 2 or list(plan.data.modalities) == RGB:
+        return
+    channels: Counter[str] = Counter()
+    for folder in folders:
+        with suppress(RefusedError):  # that site's trainer has reported it
+            channels.update(_declared_channels(folder, plan))
+    if channels:
+        write_record(bundle / _FILE, _Grid(resample_to=max(sorted(channels), key=channels.__getitem__)))
+
+
+def read_grid_channel(bundle: Path) -> str:
+    """Return the channel that a bundle records, or "".
+
+    Raises:
+        InputError: The record is damaged.
+    """
+    path = bundle / _FILE
+    return parse(_Grid, path.read_bytes(), str(path)).resample_to if path.is_file() else ""
+
+
+def _declared_channels(folder: Path, plan: Plan) -> list[str]:
+    from fedward_imaging.datasets.opening import open_dataset  # the tracker's image has no readers of scans
+    from fedward_imaging.datasets.selection import Selection
+
+    cases = open_dataset(folder, Selection.for_job(plan)).folder.cases
+    return [case.grid_channel for case in cases if case.grid_channel]
