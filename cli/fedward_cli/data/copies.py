@@ -1,13 +1,17 @@
-"""Refuse the sites that a comparison has copied from a data set, once that data set's opt-outs have changed."""
+"""Record the data set from which sites were copied. Changed opt-outs there stop their use, and other changes warn."""
 
 from __future__ import annotations
 
 import hashlib
+import os
+import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from fedward_cli.data.changes import DataFiles
 from fedward_cli.errors import InputError
-from fedward_cli.records import Record, parse, write_record
+from fedward_cli.records import Problem, Record, parse, write_record
+from fedward_cli.records.findings import RESULT_OUTDATED
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
 from fedward_protocol.datasets.consent_columns import dissent_in
@@ -17,10 +21,11 @@ from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.reasons import RefusedError
 
 _ORIGIN_FILE = ".copied-from.json"
+"""Lies in each copied site. The comparisons of 0.7 have one beside their sites instead."""
 
 
 class Origin(Record):
-    """The data set from which a folder of sites was copied.
+    """The data set from which sites were copied.
 
     Attributes:
         opt_outs: a digest of its opt-outs at that time, and of the refusals of consent in its workbooks. The copies
@@ -31,8 +36,39 @@ class Origin(Record):
     opt_outs: str
 
 
+class Snapshot(Origin):
+    """The origin of a site, with the state of the source's files when they were copied.
+
+    Attributes:
+        copied_at: the Unix time at which reading began.
+        digest: that of all files of the source; empty if they are too large.
+        relative_source: the path from the site to the source, which stays valid if both are moved together.
+    """
+
+    copied_at: float | None = None
+    digest: str = ""
+    relative_source: str = ""
+
+
+def take_snapshot(source: Path, out: Path) -> Snapshot:
+    """Describe a data set that is about to be copied into sub-folders of `out`.
+
+    Raises:
+        InputError: its opt-outs cannot be read.
+    """
+    began = time.time()
+    origin = origin_of_new_copy(source)
+    return Snapshot(
+        source=origin.source,
+        opt_outs=origin.opt_outs,
+        copied_at=began,
+        digest=DataFiles(source).digest(),
+        relative_source=str(Path(os.pardir, os.path.relpath(origin.source, out.resolve()))),
+    )
+
+
 def origin_of_new_copy(source: Path) -> Origin:
-    """Describe a data set that is about to be copied.
+    """Return a data set's path, and the digest of its present opt-outs.
 
     Raises:
         InputError: its opt-outs cannot be read.
@@ -47,7 +83,7 @@ def origin_of_new_copy(source: Path) -> Origin:
 
 
 def mark_as_copy(sites: Path, origin: Origin) -> None:
-    """Record in a folder of sites where they come from."""
+    """Record in a site, or in a folder of sites, where it comes from."""
     write_record(sites / _ORIGIN_FILE, origin)
 
 
@@ -60,32 +96,65 @@ def unmark_deleted_copy(sites: Path) -> None:
 def check_copies(folders: Iterable[Path]) -> None:
     """Check that none of these data sets is a marked copy of one whose opt-outs have changed since.
 
-    Pools and copies of copies are followed. A copy passes if its source is no longer in its place.
+    Pools and copies of copies are followed. A copy passes if its source cannot be found.
 
     Raises:
         InputError: the opt-outs have changed or cannot be read, or the mark is damaged.
     """
-    waiting = {site.resolve().parent for folder in folders for site in _sites_of(folder)}
-    seen: set[Path] = set()
-    while waiting := waiting - seen:
-        sites = min(waiting)
-        seen.add(sites)
-        mark = sites / _ORIGIN_FILE
-        if not mark.is_file():
+    for origin, sites in _origins(folders).items():
+        if origin_of_new_copy(Path(origin.source)).opt_outs != origin.opt_outs:
+            raise outdated_copy(sites, origin)
+
+
+def changed_sources(folders: Iterable[Path], out: Path) -> list[Problem]:
+    """Return a warning for each data set that has changed since some of these folders were copied from it.
+
+    The warnings go into reports, so they name no path. The files of the run in `out` are no change.
+    """
+    problems = []
+    for origin in _origins(folders):
+        if origin.copied_at is None:
             continue
-        origin = parse(Origin, mark.read_bytes(), str(mark))
-        source = Path(origin.source)
-        if source.is_dir():
-            if origin_of_new_copy(source).opt_outs != origin.opt_outs:
-                raise outdated_copy(sites, origin)
-            waiting.add(source.parent)
+        if change := DataFiles(Path(origin.source), out.resolve()).changes(origin.copied_at, origin.digest):
+            effect = "hold" if origin.digest else "may hold"
+            detail = f"{change} in the data set since it was divided into sites, so these {effect} earlier data"
+            remedy = "Divide it again into a new folder, and give a new --out."
+            problems.append(Problem(reason=RESULT_OUTDATED, detail=detail, remedy=remedy))
+    return problems
+
+
+def _origins(folders: Iterable[Path]) -> dict[Snapshot, Path]:
+    """Return the origins of these data sets and of their sources, each with the folder that holds its copies."""
+    waiting = {site.resolve() for folder in folders for site in _sites_of(folder)}
+    seen: set[Path] = set()
+    found = {}
+    while waiting := waiting - seen:
+        site = min(waiting)
+        seen.add(site)
+        if origin := _origin_of(site):
+            found[origin] = site.parent
+            waiting.add(Path(origin.source))
+    return found
+
+
+def _origin_of(site: Path) -> Snapshot | None:
+    """Return a site's origin with the source's present path; None if it is no copy, or the source cannot be found."""
+    mark = next(filter(os.path.isfile, (site / _ORIGIN_FILE, site.parent / _ORIGIN_FILE)), None)
+    if mark is None:
+        return None
+    origin = parse(Snapshot, mark.read_bytes(), str(mark))
+    places = (site / path for path in (origin.source, origin.relative_source) if path)
+    source = next((place for place in places if os.access(place, os.R_OK) and place.is_dir()), None)
+    if source is None:
+        return None
+    return origin.model_copy(update={"source": str(source.resolve())})
 
 
 def outdated_copy(sites: Path, origin: Origin) -> InputError:
     """Return the error for sites that were copied when their source had other opt-outs."""
     return InputError(
         f"the opt-outs of {origin.source}, or workbooks that may record consent, have changed since it was copied "
-        f"into {sites}. Delete these copies, and divide that data set again with `fedward compare --sites` and "
+        f"into {sites}. Delete these copies, and divide that data set again. Give later runs and comparisons "
         "another --out. If a run has used a patient who has opted out since, erase them with "
         "`fedward audit patient NAME --from OUT --erase`"
     )

@@ -18,6 +18,7 @@ from fedward_imaging.datasets.cases import TEST, VALIDATION, Case
 from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.letters import base_letters
 
 FIRST_SITES = ("north", "south", "east", "west")
 
@@ -76,12 +77,13 @@ def distribute(
         InputError: The patients are too few, or the column does not give each one site.
     """
     patients = _beside_test(cases, test, seed)
+    untested = [case for case in cases if case.side != TEST]
     if column is None:
         places = _at_random(patients, shares)
     elif skew is None:
-        places = _by_value(patients, cases, column)
+        places = _by_value(patients, untested, column)
     else:
-        places = _with_skew(patients, cases, column, shares, skew, seed)
+        places = _with_skew(patients, untested, column, shares, skew, seed)
     groups: dict[str, list[Case]] = {name: [] for name in places.values()}
     for case in cases:
         if case.patient in places:
@@ -92,7 +94,9 @@ def distribute(
 
 
 def _beside_test(cases: Sequence[Case], test: float, seed: int) -> _Patients:
-    """Set the share `test` of the patients aside, and return the others."""
+    """Set the declared test patients aside, or without any the share `test` of all patients, and return the others."""
+    if tested := {case.patient for case in cases if case.side == TEST}:
+        return _beside_test([case for case in cases if case.patient not in tested], 0, seed)
     held_out = {case.patient for case in cases if case.side == VALIDATION}
     validation = _shuffled(held_out, seed)
     training = _shuffled({case.patient for case in cases} - held_out, seed)
@@ -219,7 +223,8 @@ def _site_names(count: int) -> list[str]:
 
 def _names_of_values(column: str, values: Sequence[str]) -> dict[str, str]:
     """Name a site after each value, such as st-mary or centre-3. Number all sites if a value gives no suitable name."""
-    names = [as_name(f"{column} {value}" if value[0].isdecimal() else value) for value in values]
+    titles = [f"{column} {value}" if value[0].isdecimal() else value for value in values]
+    names = [as_name(base_letters(title.lower())) for title in titles]
     if not all(names) or len(set(names)) < len(names) or any(map(split_within, names)):
         names = [f"site-{number}" for number in range(1, len(values) + 1)]
     return dict(zip(values, names, strict=True))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import re
-import tempfile
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -12,15 +11,16 @@ from functools import partial
 from pathlib import Path
 
 from fedward_cli.data.classes import Classes
-from fedward_cli.data.copies import check_copies
+from fedward_cli.data.copies import check_copies, mark_as_copy, take_snapshot
 from fedward_cli.data.distribution import FIRST_SITES, Column, distribute
 from fedward_cli.data.options import Progress, data_section, no_progress, wanted_targets
+from fedward_cli.data.staging import check_empty, remove_remnants, staged
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import TEST as TEST
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice
 from fedward_imaging.datasets.names import normal_name
-from fedward_imaging.datasets.opening import CheckedDataset, open_dataset, scan_reader
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset, scan_reader
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.subgroups import column_values
@@ -35,6 +35,8 @@ from fedward_protocol.reasons import RefusedError
 
 _SMALLEST_SKEW = 1e-6
 _LARGEST_SKEW = 1e6
+_ANY_FRACTION = 0.2
+"""Any test fraction selects all test cases that a data set declares, and no others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,12 +65,14 @@ class SplitResult:
         left_out: Why cases of the source cannot be used.
         notices: Warnings about the source, and about the classes of the parts.
         targets: The classification targets of the parts; empty for segmentation.
+        declared_test_cases: The number of copied cases that the source declares as test cases.
     """
 
     parts: dict[str, Part]
     left_out: list[Notice]
     notices: list[Notice]
     targets: tuple[str, ...] = ()
+    declared_test_cases: int = 0
 
 
 def split_dataset(
@@ -98,6 +102,7 @@ def split_dataset(
         skew: The parameter α of a Dirichlet distribution that divides each class among the sites. The smaller it is,
             the more they differ. The classes are the values of `by`, or else those of the only target.
         test: The share of all patients for `out/test`. Their selection does not depend on the four arguments above.
+            If the data set declares test cases, these are the test set, whatever the share.
         seed: The same seed gives the same split on every machine.
         targets: The classification targets. If any are given, the cases with a class are copied, without masks.
         patient_pattern: A regular expression whose first group is the patient in a case's name.
@@ -116,12 +121,15 @@ def split_dataset(
     shares = shares or [1] * sites
     _check_folders(source, out)
     check_copies([source])
+    remove_remnants(out)
+    check_empty(out)
+    snapshot = take_snapshot(source, out)
 
     def read(wanted: Folder) -> list[Checked[None]]:
         return scan_reader(wanted.channels, lambda *_: progress("reading", len(wanted.cases)), threads)(wanted)
 
     try:
-        dataset = open_dataset(source, Selection.for_check(data, targets=wanted_targets(targets)))
+        dataset = _open_with_test_cases(source, Selection.for_check(data, targets=wanted_targets(targets)))
         folder = dataset.folder
         classes, notices = _classes(source, folder, layout)
         if patient_pattern and not any(re.search(patient_pattern, normal_name(case.name)) for case in folder.cases):
@@ -143,23 +151,32 @@ def split_dataset(
     shown |= {column.name: column} if column else {}
     # A map that only repeats the names of cases would hide the warning about visits of one patient.
     knows_patients = bool(patient_pattern) or any(case.patient for case in folder.cases)
-    out.mkdir(parents=True, exist_ok=True)
     parts = {}
-    with tempfile.TemporaryDirectory(prefix=".incomplete-", dir=out) as staging:
+    with staged(out) as staging:
         for name, group in groups.items():
             written = group if knows_patients else [replace(case, patient=None) for case in group]
             if classes:
                 classes.write_table(group, Path(staging, name), with_split=name != TEST)
             names = write_subset(original, written, Path(staging, name), partial(progress, "copying", len(cases)))
+            mark_as_copy(Path(staging, name), snapshot)
             counts = {title: _counts(each, group) for title, each in shown.items()}
             parts[name] = Part(out / name, names, len({case.patient for case in group}), counts)
-        for name in parts:
-            Path(staging, name).rename(out / name)
     notices += dataset.opt_out_notices()
     notices += checked.notices()
     if classes and are_targets_certain and skew is None:  # a skew is meant to make classes rare at some sites
         notices += classes.notices(groups, own_targets)
-    return SplitResult(parts, problems_of(checked.read, folder.unopened), notices, own_targets or folder.targets)
+    left_out = problems_of(checked.read, folder.unopened)
+    tested = sum(case.side == TEST for case in cases)
+    return SplitResult(parts, left_out, notices, own_targets or folder.targets, tested)
+
+
+def _open_with_test_cases(source: Path, selection: Selection) -> Dataset:
+    """Open a data set so that the test cases which it declares are used, and no others are drawn."""
+    dataset = open_dataset(source, selection)
+    if not any(each.split == TEST and not each.exclusion for each in dataset.declared()):
+        return dataset
+    data = selection.data.model_copy(update={"test_fraction": _ANY_FRACTION})
+    return open_dataset(source, replace(selection, data=data))
 
 
 def _is_same(name: str, other: str | None) -> bool:
@@ -236,13 +253,12 @@ def _check_folders(source: Path, out: Path) -> None:
         raise InputError(f"{source}: is a pool, which holds no scans; divide the folder of one of its sites")
     if out.resolve().is_relative_to(source.resolve()):
         raise InputError(f"{out}: lies inside the data set, which is never changed; choose another folder")
-    if out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise InputError(f"{out}: exists and is no empty folder; nothing is overwritten, so choose another")
 
 
 def _used_cases(source: Path, checked: CheckedDataset[None]) -> list[Case]:
     """Return the cases that a job would use, with their patient, and their split if the data set declares it."""
     drawn = {each.case.files for each in checked.dataset.declared() if each.split is None}
+    drawn -= {each.case.files for each in checked.used if each.split == TEST}  # a copy of a test case stands for it
     cases = [
         replace(each.case, patient=each.patient, side=None if each.case.files in drawn else each.split)
         for each in checked.used

@@ -98,6 +98,8 @@ def split_text(result: SplitResult) -> str:
                 classes.append(f"{unknown} unknown")
             text = visible(f"{column}: {', '.join(classes)}")
             lines.append(textwrap.fill(text, _WIDTH, initial_indent="  ", subsequent_indent="    "))
+    if result.declared_test_cases:
+        lines.append(f"The test set is the data set's own, with {_counted(result.declared_test_cases, 'case')}.")
     if result.targets:
         lines.append("These data sets are for classification, and have no masks.")
     lines += _notices("left out", result.left_out)

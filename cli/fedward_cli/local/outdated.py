@@ -1,4 +1,4 @@
-"""Find out whether the sites' data have changed since a local run."""
+"""Find out whether the sites' data have changed since a local run, or their source since they were copied."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedward_cli.data.changes import DataFiles
+from fedward_cli.data.copies import changed_sources
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem, Result
 from fedward_cli.records.findings import RESULT_OUTDATED
@@ -29,7 +30,7 @@ def record_data(result: Result, folder: Folder, data: Mapping[str, Path]) -> Non
 def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
     """Return a completed run's result with a warning for each site whose data files have changed since the run.
 
-    `result.json` is written again if its warnings change.
+    The changed source of copied sites gets one too. `result.json` is written again if its warnings change.
     """
     problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
     for site, root in data.items():
@@ -41,6 +42,15 @@ def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -
         effect = "are" if stored else "may be"
         detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
         problems.append(Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Give a new --out."))
+    return _with_problems(result, folder, [*problems, *changed_sources(data.values(), folder.out)])
+
+
+def mark_outdated_copies(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
+    """Return the result of a run that has just completed, with a warning if its sites are copies of earlier data."""
+    return _with_problems(result, folder, [*result.problems, *changed_sources(data.values(), folder.out)])
+
+
+def _with_problems(result: Result, folder: Folder, problems: list[Problem]) -> Result:
     if tuple(problems) == result.problems:
         return result
     return write_result(folder.out, result.model_copy(update={"problems": tuple(problems)}))

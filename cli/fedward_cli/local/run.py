@@ -20,7 +20,7 @@ from typing import Any
 from fedward.initial import describe_left_out
 from fedward.preparation import PREPARED, prepared_share
 from fedward.sockets import socket_root
-from fedward_cli.data.copies import check_copies
+from fedward_cli.data.copies import changed_sources, check_copies
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job
@@ -29,6 +29,7 @@ from fedward_cli.jobs.findings import in_brief
 from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_shortage, gpu_warning
+from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
@@ -40,7 +41,7 @@ from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.insight import has_synthetic_data, with_insight
 from fedward_cli.local.numbering import clear_false_start
-from fedward_cli.local.outdated import mark_if_outdated, record_data
+from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, record_data
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
 from fedward_cli.local.tracker import check_installed, tracked
@@ -153,6 +154,8 @@ def _run(
             view.say(f"warning: {warning}")
         job = configure_job(job, view.say, folder.out).check_local(is_new=not folder.plan.exists())
         check_copies(job.data_folders().values())
+        if not folder.plan.exists():  # a begun run goes on, with a warning
+            check_bundle_labels(job)
         with ExitStack() as after, locked(folder):
             clear_false_start(folder, job)
             continue_run(folder, job, view.say)
@@ -163,7 +166,7 @@ def _run(
             if attempt.plan.model.is_built_in and not is_reviewed:
                 cautions = _review_data(folder, job, attempt.plan, view.say)
             elif not attempt.plan.model.is_built_in:
-                _review_opt_outs(folder, job, view.say, is_complete=before is not None)
+                _review_declarations(folder, job, view.say, is_complete=before is not None)
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)
@@ -196,12 +199,12 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
     return cautions
 
 
-def _review_opt_outs(folder: Folder, job: JobFile, say: Callable[[str], None], *, is_complete: bool) -> None:
-    """Show warnings about problems with the sites' lists of opt-outs, and store them in the run's folder.
+def _review_declarations(folder: Folder, job: JobFile, say: Callable[[str], None], *, is_complete: bool) -> None:
+    """Show warnings about the sites' opt-outs and label values, and store them in the run's folder.
 
     They are not stored if the run's training has already completed.
     """
-    findings = list(opt_out_findings(job))
+    findings = [*opt_out_findings(job), *raw_label_findings(job)]
     for finding in findings:
         say(f"warning: {finding}")
     if not is_complete and (findings or (folder.out / WARNINGS).exists()):
@@ -282,9 +285,12 @@ class _Run:
                 self.tensorboard = TensorBoard(self.folder.out, self.attempt.plan.evaluation.metric)
                 self.tensorboard.write(self.history.records, read_closed(self.folder.out))
                 data = self.job.data_folders()
+                for problem in await asyncio.to_thread(changed_sources, data.values(), self.folder.out):
+                    self.view.say(f"warning: {problem.detail}. {problem.remedy}")
                 result = await self._federate(afterwards)
                 if result.state == "Completed":
                     await asyncio.to_thread(record_data, result, self.folder, data)
+                    result = await asyncio.to_thread(mark_outdated_copies, result, self.folder, data)
             if result.state == "Completed":
                 await self._add_extras(report=report)
         return result

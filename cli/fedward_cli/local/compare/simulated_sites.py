@@ -6,15 +6,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_cli.data.copies import (
-    Origin,
-    check_copies,
-    mark_as_copy,
-    origin_of_new_copy,
-    outdated_copy,
-    unmark_deleted_copy,
-)
+from fedward_cli.data.copies import Origin, check_copies, origin_of_new_copy, outdated_copy
 from fedward_cli.data.split import split_dataset
+from fedward_cli.data.staging import remove_remnants
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import SIMULATED_SITES, runs_within
 from fedward_cli.jobs.automatic import sourceless_spec
@@ -23,6 +17,7 @@ from fedward_cli.jobs.overrides import parse_override
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request
 from fedward_cli.records import parse, write_record
+from fedward_cli.report.wording import plural
 from fedward_protocol.plan import Data
 
 
@@ -58,7 +53,7 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
         layout=data.format,
         opt_outs=origin.opt_outs,
     )
-    unmark_deleted_copy(folder)
+    remove_remnants(folder)
     if not (folder.exists() and any(folder.iterdir())):
         if record.exists() and runs_within(out):  # which were trained on copies that have been deleted
             _check_same_sites(record, wanted, out)
@@ -72,11 +67,12 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
             patient_pattern=wanted.patient_pattern,
             layout=wanted.layout,
         )
+        if divided.declared_test_cases:
+            say(f"the external site test has the data set's own {plural(divided.declared_test_cases, 'test case')}")
         for notice in (*divided.left_out, *divided.notices):
             say(f"warning: {source}: {notice.message}. {notice.remedy_without_setting}")
     else:
         _check_same_sites(record, wanted, out)
-    mark_as_copy(folder, origin)
     return replace(request, source=folder)
 
 

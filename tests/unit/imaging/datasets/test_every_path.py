@@ -65,10 +65,11 @@ def data_check(root):
 
 
 def data_split(root):
-    (part,) = split_dataset(root, root.parent / "sites", sites=1).parts.values()
+    part, test = split_dataset(root, root.parent / "sites", sites=1).parts.values()
     listed = json.loads((part.folder / "split.json").read_text())
     copied = {path.name.removesuffix(".nii.gz") for path in part.folder.rglob("*.nii.gz")}
-    return {"training": copied - set(listed["validation"]), "validation": set(listed["validation"])}
+    validation = set(listed["validation"])
+    return {"training": copied - validation, "validation": validation, "test": set(test.cases)}
 
 
 def repeated_import(root):
@@ -137,7 +138,7 @@ PATHS = {
     declarations: tuple(EXPECTED),
     repeated_import: tuple(EXPECTED),
     data_check: tuple(EXPECTED),
-    data_split: WITHOUT_TEST,
+    data_split: tuple(EXPECTED),
     segmentation: tuple(EXPECTED),
     classification: tuple(EXPECTED),
     program_cases: tuple(EXPECTED),
@@ -205,7 +206,7 @@ def test_each_excluded_case_has_its_reason(root):
 def test_a_divided_data_set_lists_only_its_own_cases_as_automatic(root, tmp_path):
     declare(root, automaticLabels=CASES)
     split_dataset(root, tmp_path / "sites", sites=2)
-    first, second = (tmp_path / "sites").glob("*/dataset.json")
-    for path in (first, second):
+    first, second, test = (tmp_path / "sites").glob("*/dataset.json")
+    for path in (first, second, test):
         own = [scan.name.removesuffix(".nii.gz") for scan in path.parent.glob("images/*")]
         assert sorted(json.loads(path.read_text())["automaticLabels"]) == sorted(own)
