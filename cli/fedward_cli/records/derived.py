@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, confusions
 from fedward_cli.records.scores import UNBOUNDED, Score
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
-from fedward_protocol.scores.estimates.intervals import Estimate, weighted_share
+from fedward_protocol.scores.estimates.intervals import Estimate, macro_average, weighted_share
 
 if TYPE_CHECKING:
     from fedward_cli.records.result import Classification, Result
@@ -37,22 +37,23 @@ def with_derived(scores: Sequence[Score], classification: Classification | None)
     return (*scores, *(each.model_copy(update={"metric": taken.get(each.metric, each.metric)}) for each in added))
 
 
-def mean_of_classes(scores: Sequence[Score]) -> Score:
-    """Return the macro average of the classes' scores.
+def has_exclusive_classes(scores: Iterable[Score], site: str) -> bool:
+    """Return whether the counts in the scores of one split show that each case of a site has exactly one class."""
+    matrices = confusions(each for each in scores if each.site == site and not each.has_noise).values()
+    positives = sum(each.positives for each in matrices)
+    return {each.positives + each.negatives for each in matrices} == {positives}
 
-    The interval's limits are averaged too, which is valid however the classes are correlated. A class with too few
-    patients for an interval counts as 0 to 1.
-    """
+
+def mean_of_classes(scores: Sequence[Score], are_exclusive: bool = False) -> Score:
+    """Return the macro average of the classes' scores. It has no interval if a class has too few patients for one."""
     fields: dict[str, Any] = {"label": "", "statistic": "mean of classes", "patients": None}
     fields["cases"] = max(score.cases or 0 for score in scores) if scores[0].metric == AUC else None
     if scores[0].has_noise and scores[0].metric == AUC:
         fields |= {"cases": None, "patients": max(score.patients or 0 for score in scores)}
-    if any(score.low is not None for score in scores):
-        fields["low"] = fmean(score.low or 0 for score in scores)
-        fields["high"] = fmean(1 if score.high is None else score.high for score in scores)
-    for name in ("value", "binning_error"):
-        values = [getattr(score, name) for score in scores]
-        fields[name] = None if None in values else fmean(values)
+    estimates = [Estimate(score.value, score.low, score.high) for score in scores]
+    fields |= asdict(macro_average(estimates, are_exclusive=are_exclusive))
+    errors = [score.binning_error for score in scores if score.binning_error is not None]
+    fields["binning_error"] = fmean(errors) if len(errors) == len(scores) else None
     fields["error_bound"] = fmean(score.error_bound or 0 for score in scores) or None
     return scores[0].model_copy(update=fields)
 
@@ -72,7 +73,8 @@ def _within_sites(scores: Sequence[Score], matrices: Mapping[Key, Confusion]) ->
             if len(present) > 1 and any(pairs.values()):
                 of_classes.append(_weighted_mean([(aucs[key], count) for key, count in pairs.items() if count]))
         if of_classes and of_classes[0].label and len(of_classes) == len(labels):
-            yield mean_of_classes(of_classes)
+            of_split = (each for each in scores if each.split == split)
+            yield mean_of_classes(of_classes, has_exclusive_classes(of_split, ""))
         yield from of_classes
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY
-from fedward_cli.records.derived import mean_of_classes, with_derived
+from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes, with_derived
 from fedward_cli.records.files import LARGEST
 from fedward_cli.records.metrics import OF_SITES, Metrics, split_name
 from fedward_cli.records.result import Classification
@@ -231,7 +231,7 @@ class Pool:
             by_metric.setdefault(score.metric, []).append(score)
         for scores in by_metric.values():
             if self._has_several_classes:
-                yield mean_of_classes(scores)
+                yield mean_of_classes(scores, has_exclusive_classes(of_classes, scores[0].site))
             yield from scores
 
     def _auc(self, site: str, name: str, histograms: Sequence[Histogram]) -> Iterator[Score]:

@@ -33,7 +33,8 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
     yield from sentences
     yield (
         "A patient who lacks a channel anyway has the same score without it, so a complete scan can lose more than "
-        "these figures show. A figure leaves out patients who have only that channel, and sites where too few have it."
+        "these figures show. A figure leaves out patients who have only that channel, and sites where too few have it. "
+        "It does not show new false alarms in healthy patients."
     )
 
 

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from fedward_cli.records import SPLITS, Finding, Result, Score, Split, scores_of
 from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, confusions
-from fedward_cli.records.derived import mean_of_classes
+from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes
 from fedward_cli.records.metrics import OF_SITES, split_name
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED, ScoreOfCases
 from fedward_cli.report import wording
@@ -97,7 +97,18 @@ class SplitScores:
         if score is None or score.statistic != "mean of classes" or not self.shared_classes:
             return score
         of_classes = [self.get(site, metric, each) for each in self.shared_classes]
-        return mean_of_classes(list(filter(None, of_classes))) if all(of_classes) else None
+        are_exclusive = has_exclusive_classes(self._scores.values(), site)
+        return mean_of_classes(list(filter(None, of_classes)), are_exclusive) if all(of_classes) else None
+
+    def why_no_interval(self, score: Score) -> str:
+        """Return a sentence that names the cause if a score has too few or too similar patients for an interval."""
+        if score.low is not None or score.has_noise:
+            return ""
+        if score.statistic in ("mean of classes", "pooled"):
+            of_classes = (self.get(score.site, score.metric, label) for label in self.labels)
+            rare = [self.label_name(each.label) for each in of_classes if each and each.low is None]
+            return wording.too_rare(rare, score.counted)
+        return wording.no_spread(score.patients, score.counted) if score.patients else ""
 
     def compared_name(self, metric: str, label: str = "") -> str:
         """Return the name of the scores that `compared` returns."""
@@ -408,8 +419,8 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield f"The accuracy ({', '.join(lacking)}) is unknown: sites have withheld it, or counted it by another rule."
     if any(score.low is None for score in overall):
         yield (
-            "A score has no interval if a site released only its mean, if it has fewer than three patients, or if "
-            "all of them have the same score."
+            "A score has no interval if a site released only its mean, if it or one of its classes has fewer than "
+            "three patients, or if all of them have the same score."
         )
     if any(score.low is not None for score in overall):
         yield "Intervals describe new patients of the same sites. They cover neither other sites nor another seed."

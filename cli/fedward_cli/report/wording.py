@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Sequence
 from datetime import timedelta
 
 from fedward_cli.records import Result, Score, Split
@@ -13,6 +14,8 @@ from fedward_cli.records.scores import UNBOUNDED
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
 from fedward_protocol.classifier import show_threshold
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of, known_metric, unit_of
 
 APPROXIMATELY = "≈"
@@ -90,6 +93,19 @@ def _without(score: Score) -> str:
     if len(sites) > 2:
         return f", without {len(sites)} sites"
     return f", without {' and '.join(sites)}" if sites else ""
+
+
+def too_rare(classes: Sequence[str], counted: str) -> str:
+    """Return the sentence for a classifier's score that has no interval because of these classes."""
+    names = f": {listed(classes)}" if classes else ""
+    return f"No interval, because fewer than {FEWEST_PATIENTS} {counted}s have a class, or lack it{names}."
+
+
+def no_spread(patients: int, counted: str) -> str:
+    """Return the sentence for a mean over so many patients that has no interval."""
+    if patients < FEWEST_PATIENTS:
+        return f"No interval, because there are fewer than {FEWEST_PATIENTS} {counted}s."
+    return f"No interval, because all {counted}s have the same value."
 
 
 def bound(error: float) -> str:

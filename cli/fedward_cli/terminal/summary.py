@@ -162,6 +162,8 @@ def _result(split: SplitScores, result: Result) -> Iterator[str]:
         synthetic = ", on synthetic scans" if result.synthetic else ""
         name = f"{split.split.capitalize()} {split.name(score.metric, score.label)}"
         yield f"{name} {wording.figure(score)}, {wording.basis(score)}{synthetic}"
+        if cause := split.why_no_interval(score):
+            yield f"  {cause}"
     if not headline:
         yield f"{split.split.capitalize()} scores"
     if split.split != "test":

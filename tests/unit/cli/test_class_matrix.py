@@ -226,10 +226,31 @@ def test_hospitals_are_compared_on_the_classes_that_they_share(tmp_path):
         assert [row[2][:5] for row in table.rows] == [f"{auc:.3f}" for auc in aucs]
     assert all(f"{auc:.3f}" in "\n".join(summary.scores(run.result, tmp_path)) for auc in aucs)
     assert [each.sites for each in run.result.findings if each.code == "LabelsNotShared"] == [("south",)]
-    # Grade 4 has two patients, and so no interval of its own.
-    of_classes = [test.get("", "auc", grade) for grade in "0123"]
-    assert test.headline.low == pytest.approx(sum(each.low for each in of_classes) / 5)
-    assert test.headline.high == pytest.approx((sum(each.high for each in of_classes) + 1) / 5)
+
+
+def test_a_class_that_is_too_rare_for_an_interval_is_named_beside_the_auc(tmp_path):
+    run = study(tmp_path, {"north": (9, 9, 2)}, targets=[{"name": "cell", "classes": ["red", "white", "platelet"]}])
+    test = run.board[0]
+    assert (test.headline.low, test.headline.high) == (None, None)
+    cause = test.why_no_interval(test.headline)
+    assert [name in cause for name in ("white", "platelet")] == [False, True]
+    assert cause in "\n".join(summary.scores(run.result, tmp_path))
+    assert cause in (tmp_path / "report.html").read_text("utf-8")
+
+
+def test_the_mean_auc_is_more_certain_than_that_of_any_class(tmp_path):
+    test = study(tmp_path, {"north": (6,) * 5}, blur=0.01).board[0]
+    assert test.headline.value == 1
+    assert test.headline.low > max(test.get("", "auc", grade).low for grade in "01234") + 0.05
+
+
+@pytest.mark.parametrize(("classes", "has_bars"), [("abc", True), ("abcde", False)])
+def test_calibration_names_its_classes_and_promises_only_bars_that_it_has(tmp_path, classes, has_bars):
+    study(tmp_path, {"north": (20,) * len(classes)}, targets=[{"name": "kind", "classes": list(classes)}])
+    page = (tmp_path / "report.html").read_text("utf-8")
+    section = page.partition("<h3>Calibration</h3>")[2].partition("</section>")[0]
+    assert ("Bars are" in section, "line interval" in section) == (has_bars, has_bars)
+    assert all(f">{name}</span>" in section for name in classes)
 
 
 def test_findings_are_named_without_their_class(tmp_path):

@@ -40,6 +40,15 @@ def test_right_or_wrong_gets_wilsons_interval(right):
     assert (found.low, found.high) == pytest.approx(stats.binomtest(right, 12).proportion_ci(method="wilson"))
 
 
+@pytest.mark.parametrize("count", [3, 10, 30])
+def test_the_limits_follow_an_outlying_patient_smoothly(random, count):
+    others = random.normal(0, 0.05, count - 1)
+    found = [mean_interval(summarise([*others, last])) for last in np.arange(-1, 1, 0.01)]
+    student = [stats.ttest_1samp([*others, last], 0).confidence_interval().high for last in (0.99, 1)]
+    steps = np.diff([(each.low, each.high) for each in found], axis=0)
+    assert np.abs(steps).max() < 2.5 * (student[1] - student[0])
+
+
 def test_a_patient_counts_once():
     moments = summarise([1, 1, 1, 0, np.nan], "aaabc")
     assert (moments.mean, moments.patients, moments.cases) == (0.5, 2, 4)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from statistics import fmean
 
 Z = 1.959963984540054
 """The 97.5th percentile of the normal distribution."""
@@ -67,6 +68,37 @@ def weighted_share(shares: Sequence[tuple[Estimate, int]], biases: Sequence[floa
     below = math.hypot(*lower) + shared
     above = math.hypot(*upper) + shared
     return Estimate(value, max(0.0, value - below / total), min(1.0, value + above / total))
+
+
+def correlated_mean(estimates: Sequence[Estimate], correlation: float) -> Estimate:
+    """Return the mean of shares of which any two have this correlation; without an interval if one has none.
+
+    The intervals are combined by MOVER (Zou and Donner, 2008). A correlation of 1 averages their limits, which is
+    valid whatever the true correlation is.
+    """
+    value = fmean(each.value for each in estimates)
+    below, above = [], []
+    for each in estimates:
+        if each.low is None or each.high is None:
+            return Estimate(value)
+        below.append(each.value - each.low)
+        above.append(each.high - each.value)
+
+    def combined(margins: list[float]) -> float:
+        variance = correlation * sum(margins) ** 2 + (1 - correlation) * sum(each**2 for each in margins)
+        return math.sqrt(variance) / len(margins)
+
+    return Estimate(value, max(0.0, value - combined(below)), min(1.0, value + combined(above)))
+
+
+def macro_average(classes: Sequence[Estimate], *, are_exclusive: bool) -> Estimate:
+    """Return the mean of the scores of several classes, each against the rest.
+
+    If each case has exactly one class, a mistake enters the scores of two classes, which doubles the variance of their
+    mean. For k classes that is a correlation of 1 / (k - 1). Other classes may all be wrong in the same cases.
+    """
+    correlation = 1 / (len(classes) - 1) if are_exclusive and len(classes) > 1 else 1.0
+    return correlated_mean(classes, correlation)
 
 
 def wilson_count(estimate: Estimate) -> float | None:

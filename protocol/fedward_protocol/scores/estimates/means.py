@@ -79,7 +79,11 @@ def summarise(values: Iterable[float], patients: Iterable[Hashable] | None = Non
 
 
 def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> Estimate:
-    """Return the mean with Student's interval, extended towards the longer tail by Hall's transformation.
+    """Return the mean with Student's interval, extended towards the longer tail.
+
+    The extension consists of the two skewness terms in the Cornish-Fisher expansion of the t statistic. They are a
+    polynomial, so the limits change smoothly with the scores. The other limit stays Student's, because a small sample
+    can be skewed the wrong way.
 
     Args:
         moments: the moments of one site, or the sum of several sites' moments.
@@ -99,8 +103,8 @@ def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> 
     error = math.sqrt(variance / (count - 1))
     skewness = _skewness(moments, variance) / math.sqrt(count)
     quantile = t_quantile(count - 1)
-    low = mean - error * max(quantile, _hall(quantile, skewness))
-    high = mean + error * max(quantile, _hall(quantile, -skewness))
+    low = mean - error * _cornish_fisher(quantile, max(0.0, -skewness))
+    high = mean + error * _cornish_fisher(quantile, max(0.0, skewness))
     return Estimate(mean, max(low, limits[0]), min(high, limits[1]))
 
 
@@ -123,8 +127,11 @@ def _skewness(moments: Moments, variance: float) -> float:
     return max(-largest, min(largest, third / math.sqrt(variance) ** 3))
 
 
-def _hall(quantile: float, skewness: float) -> float:
-    """Correct a `quantile` of the t statistic for the `skewness` of the mean, with Hall's transformation."""
-    if abs(skewness) < 1e-6:
-        return quantile
-    return 3 / skewness * (math.cbrt(1 + skewness * (quantile - skewness / 6)) - 1)
+def _cornish_fisher(quantile: float, skewness: float) -> float:
+    """Correct a `quantile` of Student's t for the `skewness` of the mean (Johnson, 1978; Hall, 1992).
+
+    The expansion's small term for the kurtosis is left out, because sites release no fourth moment.
+    """
+    first_order = skewness * (2 * quantile**2 + 1) / 6
+    second_order = skewness**2 * 5 * quantile * (4 * quantile**2 - 1) / 72
+    return quantile + first_order + second_order
