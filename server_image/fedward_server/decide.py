@@ -133,12 +133,34 @@ def decide(state: JobState, away: Mapping[str, float], now: float, *, waits_for_
     if state.latest is None:
         return Wait(ends_at)
 
+    if spent := _spent_sites(state, waits_for_repair=waits_for_repair):
+        return Record(events.BudgetsSpent(at=now, sites=spent))
     decision = _decide_phase(state, away, now)
     if waits_for_repair and _is_repairable(decision, state):
         return Wait(ends_at)
     if isinstance(decision, Wait):
         return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
     return decision
+
+
+def _spent_sites(state: JobState, *, waits_for_repair: bool) -> tuple[str, ...]:
+    """Return the sites whose privacy budget is spent, if the open round cannot close without them.
+
+    The result is empty in the first round, because there is no trained model to deliver yet.
+    """
+    if state.phase is not Phase.TRAINING or state.round == 1:
+        return ()
+    missing = (site for site in state.expected_sites if site not in state.arrivals)
+    spent = tuple(site for site in missing if state.sites[site].reason_gone is Reason.BUDGET_SPENT)
+    if waits_for_repair:
+        # A job that is refused as it resumes may only have lost its reservation to another job.
+        spent = tuple(site for site in spent if _has_sent_in_attempt(state, site))
+    return spent if len(state.expected_sites) - len(spent) < state.plan.rounds.quorum else ()
+
+
+def _has_sent_in_attempt(state: JobState, site: str) -> bool:
+    attempt, _, _ = state.sites[site].receipt or (0, 0, b"")
+    return attempt == state.attempt
 
 
 def _is_repairable(decision: Record | Wait, state: JobState) -> bool:

@@ -200,6 +200,13 @@ class ModelMade(Event):
     measures: Mapping[str, Measure] = Field({}, exclude_if=lambda value: not value)
 
 
+class BudgetsSpent(Event):
+    """The privacy budgets of `sites` are spent, and the others are no quorum. Training ends without the open round."""
+
+    kind: Literal["BudgetsSpent"] = "BudgetsSpent"
+    sites: tuple[str, ...]
+
+
 class SiteEvaluated(Event):
     """A site evaluated the last model."""
 
@@ -261,6 +268,7 @@ AnyEvent = (
     | UpdateArrived
     | RoundClosed
     | ModelMade
+    | BudgetsSpent
     | SiteEvaluated
     | ModelSelected
     | SiteTested

@@ -20,6 +20,8 @@ def obstacle(folder: Path, before: Plan, longer: Plan, now: float) -> str | None
     if not (folder / "journal.db").exists():
         return "the aggregator's journal is missing"
     state = replay(longer, _until_last_model(folder, before))
+    if state.spent_sites:
+        return state.ended_early
     if state.ended_early:
         return f"rounds.patience ran out in round {state.last_round}"
     if longer.active_deadline_s is not None and now >= state.started_at + longer.active_deadline_s:

@@ -150,6 +150,8 @@ class Job:
                     until = await self._pause_or_fail(error)
                 if until is not _AT_ONCE:
                     await wait_for_change(self.clock, changed, until)
+        if self.state.spent_sites:  # no aggregation has deleted the updates of the dropped round
+            await asyncio.to_thread(self._delete_unneeded, self.state)
 
     async def _step(self, initial: Path) -> float | None:
         """Carry out the next decision; return the Unix time of the next step, or None to wait for a change."""

@@ -122,7 +122,7 @@ class JobState:
     evaluations_without_gain: int = 0
     """The number of consecutive evaluations that did not improve the best score."""
     last_round: int = 0
-    """The plan's last round, or the one in which its patience ran out."""
+    """The plan's last round, or the one after which its patience or the privacy budgets ran out."""
     scores: Mapping[str, float] = field(default_factory=dict)
     """Means over all sites' cases, of the last model that they evaluated."""
     metric_names: frozenset[str] = frozenset()
@@ -148,6 +148,8 @@ class JobState:
     """Which certificates of sites are valid; None, which accepts all, in a run without a hub."""
     held_out: Mapping[str, Evidence] = field(default_factory=dict)
     """The best model's Dice on each site's validation patients, or on all patients of an external site."""
+    spent_sites: tuple[str, ...] = ()
+    """The sites whose spent privacy budgets have ended the training."""
 
     @property
     def thresholds(self) -> dict[str, float]:
@@ -220,11 +222,13 @@ class JobState:
         rounds = self.plan.rounds
         if self.last_round == rounds.count:
             return ""
+        ended = f"training ended after round {self.last_round} of {rounds.count}"
+        if self.spent_sites:
+            first, *others = self.spent_sites
+            more = f" and {len(others)} more" if others else ""
+            return f"{ended}: the privacy budget is spent at {first}{more}"
         evaluations = "evaluation" if rounds.patience == 1 else f"{rounds.patience} evaluations"
-        return (
-            f"training ended after round {self.last_round} of {rounds.count}: "
-            f"{self.plan.evaluation.metric} did not improve in the last {evaluations}"
-        )
+        return f"{ended}: {self.plan.evaluation.metric} did not improve in the last {evaluations}"
 
     @property
     def kept_models(self) -> tuple[events.Model, ...]:
@@ -287,6 +291,8 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
             return _close_round(state, event)
         case events.ModelMade():
             return _take_model(state, event)
+        case events.BudgetsSpent():
+            return _end_training(state, event)
         case events.SiteEvaluated():
             return _take_evaluation(state, event)
         case events.ModelSelected():
@@ -436,8 +442,32 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     return _start_masking(state)
 
 
+def _end_training(state: JobState, event: events.BudgetsSpent) -> JobState:
+    """Drop the open round, and go on to the final evaluation with the sites that are left.
+
+    Their scores cannot be compared with those of all sites. So if a trained model has been validated, the best one so
+    far is tested at once. Otherwise the latest model is delivered, and never the initial one.
+    """
+    last = state.round - 1
+    state = replace(
+        state,
+        phase=Phase.EVALUATING,
+        round=last,
+        last_round=last,
+        opened_at=event.at,
+        arrivals={},
+        masking=None,
+        spent_sites=event.sites,
+    )
+    if state.best_score is None:
+        return state
+    if state.evaluated_round:
+        return replace(state, tested=frozenset())
+    return _select_anew(state, state.latest)
+
+
 def _select_anew(state: JobState, model: events.Model | None) -> JobState:
-    """Restart the selection of the best model at `model`, because a site has begun or ceased to withhold its scores.
+    """Restart the selection of the best model at `model`, because a site has begun or ceased to send its scores.
 
     Scores with and without that site's patients cannot be compared.
     """

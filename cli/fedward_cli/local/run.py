@@ -472,7 +472,8 @@ class _Run:
             if self._count_sites(tasks) < self.attempt.plan.rounds.quorum:
                 # The aggregator may notice the same, and its reason is then the better one.
                 await asyncio.wait({aggregator}, timeout=_GRACE_S)
-                return
+                if not self.history.status.ended_early:  # otherwise the sites that are left evaluate the model
+                    return
 
     async def _outcome(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:
         """Return why a job that is over has failed, or None if it has completed."""

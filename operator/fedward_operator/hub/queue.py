@@ -149,6 +149,8 @@ def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> dat
 def _waits_for(seen: Observed, training: Sequence[str], admitting: Sequence[str], quorum: int) -> Problem | None:
     failed = [site for site in training if _has_failed(seen, site)]
     if len(training) - len(failed) < quorum:
+        if _is_ending(seen):  # the final evaluation needs no quorum
+            return None
         return Problem(
             reasons.WAITING_FOR_REPAIR, f"the quorum is {quorum}, and these sites have failed: {', '.join(failed)}"
         )

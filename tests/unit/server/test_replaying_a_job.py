@@ -33,7 +33,7 @@ def plan_with(direction="maximize", **rounds):
 SECURE = plan_with(quorum=3, patience=2).model_copy(update={"aggregation": FedAvg(secure=True)})
 plans = st.sampled_from([PLAN, plan_with(count=5, patience=2, direction="minimize"), plan_with(count=0), SECURE])
 
-ACTIONS = ("connect", "connect", "disconnect", "submit", "submit", "submit", "evaluate", "fail", "dismiss")
+ACTIONS = ("connect", "connect", "disconnect", "submit", "submit", "submit", "evaluate", "fail", "spend", "dismiss")
 of_a_site = st.tuples(st.sampled_from(ACTIONS), st.sampled_from(SITES))
 of_the_job = st.tuples(st.sampled_from(["attempt", "restart"]), st.none())
 passing = st.tuples(st.just("pass"), st.floats(0.1, 60))
@@ -101,8 +101,9 @@ class Run:
             self.record(
                 events.SiteEvaluated(at=self.now, site=what, round=self.state.round, metrics=dice(0.5), seconds=1)
             )
-        elif step == "fail" and not self.state.is_over and self.state.sites[what].failure is None:
-            self.record(events.SiteFailed(at=self.now, site=what, reason=Reason.TRAINING_FAILED, message=""))
+        elif step in ("fail", "spend") and not self.state.is_over and self.state.sites[what].failure is None:
+            reason = Reason.TRAINING_FAILED if step == "fail" else Reason.BUDGET_SPENT
+            self.record(events.SiteFailed(at=self.now, site=what, reason=reason, message=""))
         elif step == "dismiss":
             self.record(events.SiteDismissed(at=self.now, site=what))
         elif step == "pass":
@@ -194,7 +195,7 @@ def test_a_job_completes_only_after_its_last_round_and_every_site_receives_the_o
 
 @given(steps, plans)
 def test_a_job_with_responding_sites_always_completes(actions, plan):
-    run = run_of([(step, what) for step, what in actions if step not in ("fail", "dismiss")], plan)
+    run = run_of([(step, what) for step, what in actions if step not in ("fail", "spend", "dismiss")], plan)
     for _ in range(plan.rounds.count + 2):
         for name in SITES:
             for step in ("connect", "submit", "evaluate"):
