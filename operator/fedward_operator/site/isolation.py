@@ -15,6 +15,7 @@ from typing import Any
 from fedward_operator import naming, reasons
 from fedward_operator.api.typed_dicts import SitePolicySpecDict
 from fedward_operator.conditions import ConditionState
+from fedward_operator.label_selectors import holds, requirements
 from fedward_operator.manifests import Manifest
 
 Labels = Mapping[str, str]
@@ -195,9 +196,7 @@ def isolated_condition(openings: Sequence[Opening]) -> ConditionState:
 
 
 def _selects(selector: Manifest, pod: DataPod) -> bool:
-    labels = selector.get("matchLabels") or {}
-    equalities = [{"key": key, "operator": "In", "values": [value]} for key, value in labels.items()]
-    return all(_may_hold(each, pod) for each in (*equalities, *(selector.get("matchExpressions") or ())))
+    return all(_may_hold(each, pod) for each in requirements(selector))
 
 
 def _may_hold(requirement: Manifest, pod: DataPod) -> bool:
@@ -205,14 +204,4 @@ def _may_hold(requirement: Manifest, pod: DataPod) -> bool:
     varies = key in _VARYING_NAMES or key.startswith(_VARYING_PREFIXES)
     if pod.is_planned and varies and key not in pod.labels:
         return True
-    match requirement["operator"]:
-        case "In":
-            return pod.labels.get(key) in requirement["values"]
-        case "NotIn":
-            return pod.labels.get(key) not in requirement["values"]
-        case "Exists":
-            return key in pod.labels
-        case "DoesNotExist":
-            return key not in pod.labels
-        case _:
-            return True
+    return holds(requirement, pod.labels)
