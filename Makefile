@@ -7,6 +7,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
 DEMO_READY := $(VENV)/.ready-for-demo
+CLI_READY := $(VENV)/.ready-for-cli
 REQUIREMENTS := scripts/requirements
 SKIPPED := .pytest_cache/skipped.txt
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/pytest -q --slowest=$(SLOWEST)
@@ -37,12 +38,17 @@ OTHER_TORCH := $(if $(TORCH_BUILD),$(filter-out $(shell scripts/set_up.sh $(VENV
 ifneq ($(LOST_PYTHON)$(OTHER_TORCH),)
 .PHONY: $(READY) $(DEMO_READY)
 endif
+ifneq ($(LOST_PYTHON),)
+.PHONY: $(CLI_READY)
+endif
 
 setup: $(READY) ## the virtual environment, with every part of Fedward and the developer tools
 $(READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(REQUIREMENTS)/dev.txt
 	@$(SET_UP) dev
 $(DEMO_READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(DEMO_LOCKS)
 	@$(SET_UP) demo
+$(CLI_READY): pyproject.toml $(foreach lock,bootstrap cli phantom,$(REQUIREMENTS)/$(lock).txt)
+	@$(SET_UP) cli
 
 demo: $(DEMO_READY) ## four simulated hospitals train one model on synthetic MRI, and compare it with training alone
 	@$(BIN)/fedward phantom --realistic data/synthetic-mri
@@ -99,6 +105,7 @@ kube-down: setup ## stop them
 nodes:          ## install what real nodes and images take (Debian, as root)
 	@scripts/prepare_nodes.sh
 	@scripts/prepare_monitoring.sh
+	@scripts/images.sh --base || echo "There is no base image; set BASE_IMAGE to build the images."
 e2e: setup      ## two real clusters of containers, three hospitals, the charts, one trained model (root; after `make kube nodes`)
 	@$(PYTEST) -rfEs -m 'e2e and not thorough' tests/e2e
 e2e-all: setup  ## the same, everything that can go wrong in it, and the long tests that `make cluster` leaves out
@@ -151,9 +158,9 @@ images:         ## build the container images
 	@scripts/images.sh
 push:           ## build the images and push them to REGISTRY
 	@scripts/images.sh --push '$(REGISTRY)'
-deploy: $(DEMO_READY) ## install a hub and two hospitals with synthetic scans from REGISTRY into kubectl's cluster; asks first
+deploy: $(CLI_READY) ## install a hub and two hospitals with synthetic scans from REGISTRY into kubectl's cluster; asks first
 	@$(BIN)/python -m hack.federation.trial deploy --registry='$(REGISTRY)' --confirm='$(CONFIRM)' --pull-secret='$(PULL_SECRET)'
-undeploy: $(DEMO_READY) ## remove what `make deploy` installed; asks first
+undeploy: $(CLI_READY) ## remove what `make deploy` installed; asks first
 	@$(BIN)/python -m hack.federation.trial undeploy --confirm='$(CONFIRM)'
 bundle:         ## pack images and charts for a site without internet
 	@scripts/images.sh --bundle dist/fedward-bundle.tar

@@ -5,12 +5,18 @@
 #   scripts/images.sh --push REGISTRY build all, and push them with scripts/push_images.sh
 #   scripts/images.sh --start         build all, and start the program of each once
 #   scripts/images.sh --bundle FILE   build all, and pack them with the charts for a site without internet
+#   scripts/images.sh --base          where no registry answers, make a base for later builds with mmdebstrap
 #
 # Needs buildah (as root, or within `buildah unshare`) or docker with buildx, and bash 4.4.
-# BASE_IMAGE names an image with Python 3.11 and pip to build from.
-# The default is python:3.11-slim, or an image made by mmdebstrap if no registry answers.
-# HF_ENDPOINT names a mirror of Hugging Face, and TORCH_INDEX one of PyTorch's index for CUDA 12.
-# PLATFORM is that of the clusters, linux/amd64 by default. CUDA12=1 adds trainer-cuda12, for older GPUs and drivers.
+#
+# BASE_IMAGE          an image with Python 3.11 and pip to build from; python:3.11-slim by default
+# PLATFORM            that of the clusters; linux/amd64 by default
+# TORCH_BUILD         the trainer's PyTorch: default, cpu or cuda12
+# CUDA12=1            adds a second trainer, trainer-cuda12, for older GPUs and drivers
+# TORCH_INDEX         a mirror of PyTorch's index for cpu or cuda12
+# HF_ENDPOINT         a mirror of Hugging Face
+# FEDWARD_PRETRAINED  a folder with the pretrained weights, which are then not downloaded
+# SSL_CERT_FILE       the authorities that buildah's downloads trust; this machine's by default
 set -euo pipefail
 
 fail() {
@@ -31,11 +37,23 @@ declare -A folders=(
 )
 platform=(--platform "${PLATFORM:-linux/amd64}")
 [ "${platform[1]} $(uname -m)" != "linux/amd64 x86_64" ] || platform=()  # the builder's own
+usual_base=python:3.11-slim
+own_base=localhost/fedward-base:bookworm
+declare -A torch_indexes=([cpu]=https://download.pytorch.org/whl/cpu [cuda12]=https://download.pytorch.org/whl/cu126)
+
+[[ ${TORCH_BUILD:-default} =~ ^(default|cpu|cuda12)$ ]] || fail "TORCH_BUILD is '$TORCH_BUILD'; set it to default, cpu or cuda12"
+[ -d "${FEDWARD_PRETRAINED:-.}" ] || fail "FEDWARD_PRETRAINED is '$FEDWARD_PRETRAINED', which is no folder"
 
 if command -v buildah >/dev/null; then
   engine=buildah
   mounts=()  # Builds use this machine's certificates and pip settings, which do not become part of the image.
-  for path in /etc/ssl/certs /etc/pip.conf; do [ ! -e $path ] || mounts+=(--volume "$path:$path:ro"); done
+  [ ! -e /etc/pip.conf ] || mounts+=(--volume /etc/pip.conf:/etc/pip.conf:ro)
+  # Only the resolved file is mounted, because Red Hat's folder holds links that lead nowhere in the image.
+  for bundle in "${SSL_CERT_FILE:-}" /etc/ssl/certs/ca-{certificates,bundle}.crt; do
+    [ -f "$bundle" ] || continue
+    mounts+=(--volume "$(realpath "$bundle"):/etc/ssl/certs/ca-certificates.crt:ro")
+    break
+  done
   build() { buildah build --quiet --layers --isolation chroot "${platform[@]}" "${mounts[@]}" "$@"; }
   save() { buildah push --quiet --compression-format gzip --compression-level 1 "$1" "oci-archive:$2:$1"; }
   run() {
@@ -57,40 +75,76 @@ else
   run() { docker run --rm --pull never "${platform[@]}" --entrypoint "$2" "$1" "${@:3}"; }
 fi
 
+pull_usual_base() { $engine pull --quiet "${platform[@]}" $usual_base >"$cache/log" 2>&1; }
+
+has_own_base() { [ ${#platform[@]} = 0 ] && $engine inspect --type image $own_base >/dev/null 2>&1; }
+
+make_own_base() {
+  local folder
+  [ ${#platform[@]} = 0 ] || fail "a base is made only on and for linux/amd64; set BASE_IMAGE to an image for ${platform[1]}"
+  command -v mmdebstrap >/dev/null || fail "making a base takes mmdebstrap; install the package of that name"
+  folder=$(mktemp -d)
+  mmdebstrap --quiet --variant=apt --include=ca-certificates,python3-pip,python-is-python3 \
+    --aptopt='Dir::Cache::pkgcache ""' --aptopt='Dir::Cache::srcpkgcache ""' --dpkgopt=path-exclude=/usr/share/locale/* \
+    --customize-hook='rm "$1"/usr/lib/python3.11/EXTERNALLY-MANAGED' bookworm "$folder/base.tar"
+  printf 'FROM scratch\nADD base.tar /\n' >"$folder/Dockerfile"
+  build --tag $own_base "$folder" >/dev/null
+  rm -r "$folder"
+}
+
 base_image() {
-  local made=localhost/fedward-base:bookworm folder
   if [ -n "${BASE_IMAGE:-}" ]; then
     echo "$BASE_IMAGE"
-  elif $engine pull --quiet "${platform[@]}" python:3.11-slim >/dev/null 2>&1; then
-    echo python:3.11-slim
+  elif pull_usual_base; then
+    echo $usual_base
+  elif has_own_base; then
+    echo "$usual_base cannot be pulled, so the base is $own_base, which images.sh --base has made." >&2
+    echo $own_base
   else
-    if [ ${#platform[@]} != 0 ]; then
-      echo "error: python:3.11-slim cannot be pulled; set BASE_IMAGE to an image for ${platform[1]}" >&2
-      return 1
-    fi
-    if ! $engine inspect --type image $made >/dev/null 2>&1; then
-      folder=$(mktemp -d)
-      mmdebstrap --quiet --variant=apt --include=ca-certificates,python3-pip,python-is-python3 \
-        --aptopt='Dir::Cache::pkgcache ""' --aptopt='Dir::Cache::srcpkgcache ""' --dpkgopt=path-exclude=/usr/share/locale/* \
-        --customize-hook='rm "$1"/usr/lib/python3.11/EXTERNALLY-MANAGED' bookworm "$folder/base.tar" >&2
-      printf 'FROM scratch\nADD base.tar /\n' >"$folder/Dockerfile"
-      build --tag $made "$folder" >&2
-      rm -r "$folder"
-    fi
-    echo $made
+    cat "$cache/log" >&2
+    fail "$engine cannot pull $usual_base, for the reason above. Without Docker Hub, name a copy in BASE_IMAGE"
+  fi
+}
+
+# Print the build of PyTorch for a trainer's image.
+torch_build() {
+  if [ "$1" = trainer-cuda12 ]; then
+    echo cuda12
+  elif [[ ${TORCH_BUILD:-} = cpu && -z ${TORCH_INDEX:-} ]] && command -v curl >/dev/null &&
+    ! curl --silent --show-error --fail --head --max-time 20 "${torch_indexes[cpu]}/torch/" >/dev/null; then
+    echo "PyTorch's index cannot be reached. The trainer gets the default build, which is larger but runs on CPUs too." >&2
+    echo default
+  else
+    echo "${TORCH_BUILD:-default}"
+  fi
+}
+
+# Add to `arguments` where a trainer's image gets PyTorch and the weights.
+add_trainer_arguments() {
+  local torch
+  torch=$(torch_build "$1")
+  if [ "$torch" = default ]; then
+    arguments+=(--build-arg TORCH_FROM=lock)
+  else
+    arguments+=(--build-arg TORCH_FROM=index --build-arg "TORCH_BUILD=$torch")
+    arguments+=(--build-arg "TORCH_INDEX=${TORCH_INDEX:-${torch_indexes[$torch]}}")
+  fi
+  if [ -n "${FEDWARD_PRETRAINED:-}" ]; then
+    arguments+=(--build-arg WEIGHTS_FROM=folder --build-context "weights=$FEDWARD_PRETRAINED")
+  else
+    arguments+=(--build-arg WEIGHTS_FROM=hub)
+    [ -z "${HF_ENDPOINT:-}" ] || arguments+=(--build-arg "HF_ENDPOINT=$HF_ENDPOINT")
   fi
 }
 
 build_images() {
-  local base name id tag arguments mirror
+  local base name id tag arguments
   base=$(base_image)
   for name in "$@"; do
     tag=localhost/fedward-$name:$version
-    arguments=(--build-arg BASE_IMAGE="$base")
-    for mirror in HF_ENDPOINT TORCH_INDEX; do
-      [[ $name != trainer* || -z ${!mirror:-} ]] || arguments+=(--build-arg "$mirror=${!mirror}")
-    done
-    if ! id=$(build "${arguments[@]}" -f "${folders[$name]}/Dockerfile" --target "$name" --tag "$tag" . 2>"$cache/log"); then
+    arguments=(--build-arg BASE_IMAGE="$base" --target "${name%-cuda12}")
+    [[ $name != trainer* ]] || add_trainer_arguments "$name"
+    if ! id=$(build "${arguments[@]}" -f "${folders[$name]}/Dockerfile" --tag "$tag" . 2>"$cache/log"); then
       cat "$cache/log" >&2
       return 1
     fi
@@ -106,7 +160,7 @@ build_images() {
 # Finds a missing module or library, which no test outside the image can.
 start_image() {
   local image=localhost/fedward-$1:$version program option=--help
-  read -ra program < <(sed -n "/^FROM .* AS $1\$/,\$ s/^ENTRYPOINT //p" "${folders[$1]}/Dockerfile" | tr -d '[]",')
+  read -ra program < <(sed -n "/^FROM .* AS ${1%-cuda12}\$/,\$ s/^ENTRYPOINT //p" "${folders[$1]}/Dockerfile" | tr -d '[]",')
   [ "$1" != ingress-proxy ] || option=-v
   run "$image" "${program[@]}" $option || return
   # The trainer's own program imports no torch.
@@ -127,6 +181,8 @@ elif [ "${1:-}" = --push ]; then
   build_images "${images[@]}"
   archives=("${images[@]/%/.tar}")
   scripts/push_images.sh "$2" "${archives[@]/#/$cache/}"
+elif [ "${1:-}" = --base ]; then
+  has_own_base || pull_usual_base || make_own_base
 elif [ "${1:-}" = --start ]; then
   build_images "${images[@]}"
   for name in "${images[@]}"; do

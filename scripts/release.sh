@@ -31,7 +31,7 @@ for image in "${images[@]}"; do
 done
 cd ../..
 
-scripts/images.sh --start >"$work/images"
+TORCH_BUILD=default scripts/images.sh --start >"$work/images"
 while read -r _ archive; do
   python3 scripts/add_debian_packages.py "$archive" "dist/fedward-$(basename "$archive" .tar).cdx.json"
   ln "$archive" dist/images/ 2>/dev/null || cp "$archive" dist/images/

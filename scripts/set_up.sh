@@ -1,5 +1,5 @@
 #!/bin/sh
-# Create or repair a virtual environment, and install the locked requirements into it: set_up.sh VENV demo|dev
+# Create or repair a virtual environment, and install the locked requirements into it: set_up.sh VENV cli|demo|dev
 # Print which build of torch it has: set_up.sh VENV torch
 #
 # PYTHON       the interpreter of a new environment; the default is the first supported one on the PATH
@@ -70,7 +70,7 @@ has_pip() { "$python" -m pip --version >/dev/null 2>&1; }
 
 can_keep_environment() {
   is_supported "$python" || return 1
-  if [ -n "${PYTHON:-}" ] && [ ! -e "$venv/.ready-for-demo" ] && [ "$(installed_build)" != own ]; then
+  if [ -n "${PYTHON:-}" ] && ! ls "$venv"/.ready-for-* >/dev/null 2>&1 && [ "$(installed_build)" != own ]; then
     [ "$("$PYTHON" -VV)" = "$("$python" -VV)" ] || return 1 # the user tries another Python after a failure
   fi
   has_pip || { "$python" -m ensurepip >/dev/null 2>&1 && has_pip; }
@@ -78,7 +78,7 @@ can_keep_environment() {
 
 create_environment() {
   interpreter=$(find_python)
-  echo "Setting up $venv with $("$interpreter" -V), once. With CUDA's libraries, this downloads about 3 GB."
+  echo "Setting up $venv with $("$interpreter" -V), once."
   if [ -e "$venv/pyvenv.cfg" ]; then
     "$interpreter" -m venv --clear "$venv"
   else
@@ -88,12 +88,13 @@ create_environment() {
 
 uv_pip() { "$venv/bin/uv" pip "$@" --python "$python"; }
 
-# The demo has a part of what dev has, in the same versions, so either can follow the other.
+# cli is a part of demo, and demo a part of dev, in the same versions. So they can follow each other in any order.
 requirements() {
   if [ "$part" = dev ]; then
     cat $locks/dev.txt
   else
-    cat $locks/cli.txt $locks/node.txt $locks/phantom.txt $locks/server.txt
+    cat $locks/cli.txt $locks/phantom.txt
+    [ "$part" = cli ] || cat $locks/node.txt $locks/server.txt
     sed -n '/^editables==/,/[^\\]$/p' $locks/dev.txt
   fi
 }
@@ -132,7 +133,11 @@ esac
 can_keep_environment || create_environment
 earlier_build=$(installed_build)
 build=${TORCH_BUILD:-$earlier_build}
-if [ "$build" = own ]; then
+if [ "$part" = cli ]; then
+  build=$earlier_build # this part needs no torch, and leaves an installed one alone
+elif [ "$build" = default ] && [ -z "$(installed_version torch)" ]; then
+  echo "With CUDA's libraries, this downloads about 3 GB."
+elif [ "$build" = own ]; then
   [ -n "$(installed_version torchvision)" ] || fail "your own torch needs its torchvision; install that into $venv too"
   echo "Keeping your torch $(installed_version torch). TORCH_BUILD=default replaces it with the tested build."
 fi
@@ -140,18 +145,21 @@ fi
 # An interrupted installation can leave a package that is registered, but lacks files.
 again=$(ls "$venv"/.unfinished-* 2>/dev/null || true)
 touch "$venv/.unfinished-$part"
-rm -f "$venv/.ready" "$venv/.ready-for-demo"
+rm -f "$venv/.ready" "$venv"/.ready-for-*
 "$python" -m pip install --quiet --disable-pip-version-check ${again:+--force-reinstall} \
   --require-hashes -r $locks/bootstrap.txt
 [ "$build" = "$earlier_build" ] || remove_torch
 install_requirements
-case $build in
-cpu) install_torch_from cpu ;;
-cuda12) install_torch_from cu126 ;;
+case $part:$build in
+cli:*) ;;
+*:cpu) install_torch_from cpu ;;
+*:cuda12) install_torch_from cu126 ;;
 esac
 echo "$build $(installed_version torch)" >"$venv/.torch"
 uv_pip install --quiet --no-deps --no-build-isolation --editable .
 
-rm -f "$venv/.unfinished-$part" "$venv/.unfinished-demo"
-touch "$venv/.ready-for-demo"
-[ "$part" = demo ] || touch "$venv/.ready"
+for finished in cli demo dev; do
+  rm -f "$venv/.unfinished-$finished"
+  if [ $finished = dev ]; then touch "$venv/.ready"; else touch "$venv/.ready-for-$finished"; fi
+  [ $finished != "$part" ] || break
+done

@@ -62,7 +62,7 @@ def clone(tmp_path):
     (folder / ".venv").mkdir()
     for name in ("bin", "lib", "pyvenv.cfg"):
         (folder / ".venv" / name).symlink_to(Path(sys.prefix, name))
-    (folder / ".venv/.ready-for-demo").touch()
+    (folder / ".venv/.ready-for-cli").touch()
     yield folder
     for name in ("dist", "bundle", "wheels", "fedward-env"):  # 10 GB
         shutil.rmtree(folder / name, ignore_errors=True)

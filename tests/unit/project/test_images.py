@@ -26,36 +26,77 @@ def test_images_run_as_the_user_that_the_charts_set(name):
 
 def test_the_script_builds_every_image():
     lists = re.findall(r"images\+?=\((.*)\)$", (ROOT / "scripts/images.sh").read_text(), re.MULTILINE)
-    assert set(" ".join(lists).split()) == set(STAGES)
+    assert set(" ".join(lists).split()) == {*STAGES, "trainer-cuda12"}
 
 
 BUILDAH = """#!/bin/sh
 for last; do :; done
 case $1 in
   build) echo "$*" >>"$XDG_CACHE_HOME/builds" ;;
+  pull) echo "too many requests" >&2; exit 1 ;;
+  inspect) [ -n "$HAS_OWN_BASE" ] ;;
   push) touch "$(echo "$last" | cut -d: -f2)" ;;
 esac
 """
 
 
-@pytest.mark.parametrize("mirrors", [{}, {"HF_ENDPOINT": "https://hf.example", "TORCH_INDEX": "https://torch.example"}])
-def test_the_script_passes_mirrors_to_the_trainers_builds_only(mirrors, tmp_path):
-    (tmp_path / "buildah").write_text(BUILDAH)
-    (tmp_path / "buildah").chmod(0o755)
-    base = {"BASE_IMAGE": "base"}
-    variables = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "XDG_CACHE_HOME": str(tmp_path)} | base | mirrors
+@pytest.fixture
+def build(tmp_path):
+    """Return a function that runs the script with stand-ins for buildah and curl, and returns builds and errors."""
+    for name, text in (("buildah", BUILDAH), ("curl", '#!/bin/sh\n[ -z "$OFFLINE" ]\n')):
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    usual = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "XDG_CACHE_HOME": str(tmp_path), "BASE_IMAGE": "base"}
 
-    subprocess.run([ROOT / "scripts/images.sh", "gateway", "trainer", "trainer-cuda12"], env=variables, check=True)
+    def build(name, **variables):
+        (tmp_path / "builds").write_text("")
+        done = subprocess.run([ROOT / "scripts/images.sh", name], env=usual | variables, capture_output=True, text=True)
+        builds = (tmp_path / "builds").read_text()
+        assert (done.returncode == 0) == bool(builds), done.stderr
+        return builds, done.stderr
 
-    builds = (tmp_path / "builds").read_text().splitlines()
-    passed = [dict(re.findall(r"--build-arg (\w+)=(\S*)", each)) for each in builds]
-    assert passed == [base, base | mirrors, base | mirrors]
-    assert mirrors.keys() <= set(re.findall(r"^ARG (\w+)", (ROOT / "node_image/Dockerfile").read_text(), re.MULTILINE))
+    return build
 
 
-def test_both_trainer_images_differ_only_in_their_packages():
-    settings = re.compile(r"^(?:ENV|USER|ENTRYPOINT|COPY) .*$", re.MULTILINE)
-    assert settings.findall(STAGES["trainer-cuda12"]) == settings.findall(STAGES["trainer"])
+MIRRORS = {"HF_ENDPOINT": "https://hf.example", "TORCH_INDEX": "https://torch.example"}
+LOCKED = {"TORCH_FROM": "lock", "WEIGHTS_FROM": "hub"}
+CPU = LOCKED | {"TORCH_FROM": "index", "TORCH_BUILD": "cpu", "TORCH_INDEX": "https://download.pytorch.org/whl/cpu"}
+
+
+@pytest.mark.parametrize(
+    ("name", "variables", "expected"),
+    [
+        ("gateway", MIRRORS, {}),
+        ("trainer", {}, LOCKED),
+        ("trainer", {"TORCH_BUILD": "cpu"}, CPU),
+        ("trainer", {"TORCH_BUILD": "cpu", "OFFLINE": "1"}, LOCKED),
+        ("trainer", {"TORCH_BUILD": "cpu", "OFFLINE": "1"} | MIRRORS, CPU | MIRRORS),
+        ("trainer", {"FEDWARD_PRETRAINED": "docs"}, LOCKED | {"WEIGHTS_FROM": "folder"}),
+        ("trainer-cuda12", MIRRORS, CPU | MIRRORS | {"TORCH_BUILD": "cuda12"}),
+    ],
+)
+def test_the_script_chooses_where_a_trainer_gets_pytorch_and_weights(name, variables, expected, build):
+    command, _ = build(name, **variables)
+
+    assert dict(re.findall(r"--build-arg (\w+)=(\S*)", command)) == {"BASE_IMAGE": "base"} | expected
+    assert re.search(r"--target (\S+)", command)[1] in STAGES
+    assert expected.keys() <= set(re.findall(r"^ARG (\w+)", (ROOT / "node_image/Dockerfile").read_text(), re.MULTILINE))
+
+
+def test_a_failed_pull_stops_the_build_with_its_cause_unless_a_base_was_made(build):
+    command, errors = build("gateway", BASE_IMAGE="")
+    assert (command, "too many requests" in errors) == ("", True)
+
+    assert all("localhost/fedward-base" in each for each in build("gateway", BASE_IMAGE="", HAS_OWN_BASE="1"))
+
+
+def test_buildah_gets_the_file_behind_a_link_to_the_authorities(build, tmp_path):
+    (tmp_path / "bundle.pem").touch()
+    (tmp_path / "link.crt").symlink_to("bundle.pem")
+
+    command, _ = build("gateway", SSL_CERT_FILE=str(tmp_path / "link.crt"))
+
+    assert re.findall(r"--volume (\S+):/etc/ssl", command) == [str(tmp_path / "bundle.pem")]
 
 
 @pytest.mark.parametrize("chart", ["fedward-hub", "fedward-site"])

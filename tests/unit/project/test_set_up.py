@@ -69,6 +69,8 @@ def make(tmp_path):
     (locks / "bootstrap.txt").write_text(write_wheel(index / "uv", "uv", "1", uv))
     names = ("numpy", "nvidia-cublas", "torch", "torchvision")
     (locks / "dev.txt").write_text("".join(write_wheel(index / name, name, "2") for name in names))
+    for extra in ("cli", "phantom"):
+        (locks / f"{extra}.txt").write_text(write_wheel(index / extra, extra, "1"))
     write_program(tmp_path / "bin/python3", "exit 1")
     write_program(tmp_path / "bin/python3.14", f'exec "{sys.executable}" "$@"')
     variables = {
@@ -81,8 +83,8 @@ def make(tmp_path):
         "TORCH_INDEX": (tmp_path / "pytorch").as_uri(),
     }
 
-    def make(*arguments, fails=False):
-        command = ["make", "setup", "COMPILE=", *arguments]
+    def make(*arguments, fails=False, target="setup"):
+        command = ["make", target, "COMPILE=", *arguments]
         done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
         assert bool(done.returncode) == fails, done.stderr
         return done.stdout + done.stderr
@@ -107,6 +109,8 @@ def test_the_set_up_repairs_itself_and_keeps_the_chosen_torch(make, tmp_path):
     # An unsupported Python has left an environment, and PyTorch's index does not answer.
     write_program(venv / "bin/python", "exit 1")
     (venv / "pyvenv.cfg").touch()
+    make("TORCH_BUILD=cpu", target=".venv/.ready-for-cli")
+    assert (of_torch(), [each.name for each in venv.glob(".ready*")]) == (set(), [".ready-for-cli"])
     assert "TORCH_INDEX" in make("TORCH_BUILD=cpu", fails=True)
     (module,) = venv.glob("lib/*/site-packages/numpy.py")
     module.unlink()
