@@ -21,6 +21,8 @@ RESTORED = "restored"
 
 The first holds the ID of the key for pseudonyms. The second exists if the site was restored from a backup.
 """
+LOG_BEGUN = "log-begun"
+"""A third such file, which exists once the gateway has recorded an event. From then on, empty volumes are a loss."""
 
 EventName = Literal[
     "approved",

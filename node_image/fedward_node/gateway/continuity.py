@@ -10,7 +10,7 @@ import hashlib
 import logging
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -18,10 +18,15 @@ from fedward_node.gateway.accounting import Cost
 from fedward_node.gateway.audit import read_genesis, sealed_records
 from fedward_node.gateway.ledger import Ledger, Note, SentScores, SentUpdate
 from fedward_protocol.privacy.gaussian import gaussian_mu
-from fedward_protocol.site_events import COHORT_KEY_ID, RESTORED
+from fedward_protocol.site_events import COHORT_KEY_ID, LOG_BEGUN, RESTORED
 
 SETTLE = "fedward audit settle"
 ARCHIVE = "fedward audit archive"
+VOLUMES_LOST = (
+    "the privacy ledger and the audit log are both empty, although this site has run before. If its volumes still "
+    "exist, name them in the chart's gateway.state.existingClaim and gateway.audit.existingClaim. Only if they are "
+    f"lost, run {SETTLE} --from with the newest export of the log"
+)
 
 VERSION = "gateway_version"
 """The fact with which gateways from 0.6 on record their start."""
@@ -40,11 +45,14 @@ class Installation:
         operator_key: digest of the key that verifies job tokens. A rebuilt cluster has another.
         cohort_key: id of the key of pseudonyms; None if the operator does not publish it.
         is_restored: the operator found a key of pseudonyms when it first started.
+        has_begun_log: a gateway of this site has recorded an event.
     """
 
     operator_key: str
     cohort_key: str | None
     is_restored: bool
+    # Not compared, because a running gateway need not reopen its log when the mark appears.
+    has_begun_log: bool = field(default=False, compare=False)
 
     @classmethod
     def read(cls, operator_key: Path) -> Installation:
@@ -54,6 +62,7 @@ class Installation:
             operator_key=hashlib.sha256(operator_key.read_bytes()).hexdigest(),
             cohort_key=cohort_key.read_text() if cohort_key.exists() else None,
             is_restored=operator_key.with_name(RESTORED).exists(),
+            has_begun_log=operator_key.with_name(LOG_BEGUN).exists(),
         )
 
     def has_other_cohort_key(self, ledger: Ledger) -> bool:
@@ -66,8 +75,11 @@ def find_obstacles(ledger: Ledger, audit: Path, installation: Installation, unch
     The gateway sends nothing to the hub until an administrator has resolved them. `uncharged` is the number of rounds
     that the audit log records and the ledger lacks.
     """
+    if has_lost_volumes(ledger, audit, installation):
+        yield VOLUMES_LOST
+        return
     genesis, chain = read_genesis(audit), ledger.note(Note.CHAIN)
-    if chain is not None and not any(path.stat().st_size for path in audit.glob("*.jsonl")):
+    if chain is not None and _is_empty(audit):
         yield f"the audit log is missing; put an export back with {SETTLE} --from, or begin a new log with {ARCHIVE}"
     elif genesis is not None and not genesis.belongs_to(chain):
         yield f"the privacy ledger was not kept with this chain of the audit log; run {SETTLE} --from with the archives"
@@ -81,6 +93,16 @@ def find_obstacles(ledger: Ledger, audit: Path, installation: Installation, unch
             "the Secret fedward-cohort-key has another key than before, so no earlier cohort can be searched; "
             f"restore the Secret and restart the operator, or run {SETTLE} --accept-loss"
         )
+
+
+def has_lost_volumes(ledger: Ledger, audit: Path, installation: Installation) -> bool:
+    """Return whether a site that has run before now has neither a privacy ledger nor an audit log."""
+    has_run = installation.has_begun_log or installation.is_restored
+    return has_run and _is_empty(audit) and ledger.note(Note.CHAIN) is None
+
+
+def _is_empty(audit: Path) -> bool:
+    return not any(path.stat().st_size for path in audit.glob("*.jsonl"))
 
 
 def is_of_earlier_release(ledger: Ledger, audit: Path) -> bool:

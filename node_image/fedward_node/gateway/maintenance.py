@@ -21,10 +21,12 @@ from pydantic import JsonValue
 from fedward_node.gateway.audit import AuditLog, find_damage, read_genesis, sealed_records, verify
 from fedward_node.gateway.continuity import (
     ARCHIVE,
+    VOLUMES_LOST,
     Installation,
     count_rounds,
     find_obstacles,
     find_uncharged,
+    has_lost_volumes,
     note_origin,
 )
 from fedward_node.gateway.guarded_log import Paths, explain_damage, paused_gateway
@@ -66,11 +68,13 @@ def begin_chain(paths: Paths, digest: str, decision: Facts) -> Facts:
         decision: who does this, and why.
 
     Raises:
-        ValueError: the copy is not that of the log.
+        ValueError: the copy is not that of the log, or a new log would hide the loss of the ledger.
     """
     if digest != digest_log(paths.audit):
         raise ValueError("the copy differs from the audit log, so nothing was changed; run the command again")
     ledger, found, genesis = paths.ledger(), verify(paths.audit), read_genesis(paths.audit)
+    if has_lost_volumes(ledger, paths.audit, Installation.read(paths.operator_key)):
+        raise ValueError(VOLUMES_LOST)
     known = ledger.note(Note.CHAIN)
     follows: Facts = {
         "chain": genesis.chain if genesis else known,

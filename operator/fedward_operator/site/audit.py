@@ -23,7 +23,7 @@ from fedward_operator.api.policy import SharedDataset, SitePolicySpec
 from fedward_operator.api.typed_dicts import ConditionDict
 from fedward_operator.kube.client import ApiError, UnavailableError
 from fedward_operator.site.cache import SiteSettings
-from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore
+from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore, note_log_begun
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol import rpc
 from fedward_protocol.datasets.erasure import Cause
@@ -264,14 +264,19 @@ def gateway_sender(address: str, secrets: SecretStore, key: Ed25519PrivateKey, s
     """Return a function that signs an event and has the gateway at `address` write it."""
     name = gateway_name(settings.site, settings.federation)
     options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", name), ("grpc.enable_http_proxy", 0))
+    is_log_noted = False
 
     async def send(event: SiteEvent) -> None:
+        nonlocal is_log_noted
         trusted = (await secrets.read(CERTIFICATE)).get("ca.crt")
         if not trusted:
             raise UnavailableError("the site has not joined yet")
         async with grpc.aio.secure_channel(address, rpc.channel_credentials(trusted), options) as channel:
             stub: FederationAsyncStub = FederationStub(channel)
             await stub.Record(event.sign(key), timeout=_TIMEOUT_S)
+        if not is_log_noted:
+            await note_log_begun(secrets)
+            is_log_noted = True
 
     return send
 

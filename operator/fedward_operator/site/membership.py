@@ -33,7 +33,7 @@ from fedward_operator.site.tokens import OUTAGE, Validity, read_token
 from fedward_protocol import pki
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, key_id
 from fedward_protocol.pki import Identity, ca_fingerprint, gateway_name
-from fedward_protocol.site_events import COHORT_KEY_ID, RESTORED
+from fedward_protocol.site_events import COHORT_KEY_ID, LOG_BEGUN, RESTORED
 
 _log = logging.getLogger(__name__)
 
@@ -106,8 +106,16 @@ async def signing_key(secrets: SecretStore) -> Ed25519PrivateKey:
         raise ValueError(f"the Secret {SIGNING_KEY} has no Ed25519 key in signing.key")
     public = key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo)
     files = {"operator.pub": public.decode(), COHORT_KEY_ID: key_id(await cohort_key(secrets))}
-    await secrets.publish("fedward-operator-key", files | ({RESTORED: "true"} if RESTORED in stored else {}))
+    marks = {name: "true" for name in (RESTORED, LOG_BEGUN) if name in stored}
+    await secrets.publish("fedward-operator-key", files | marks)
     return key
+
+
+async def note_log_begun(secrets: SecretStore) -> None:
+    """Store outside the gateway's volumes that it has an audit log, so that it notices the loss of both."""
+    if stored := await secrets.read(SIGNING_KEY):
+        await secrets.write(SIGNING_KEY, stored | {LOG_BEGUN: b"true"})
+        await signing_key(secrets)  # publishes the mark
 
 
 async def cohort_key(secrets: SecretStore) -> bytes:

@@ -21,7 +21,7 @@ from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.pki import Authority, Identity
 from fedward_protocol.plan import GaussianNoise
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.site_events import COHORT_KEY_ID, RESTORED, SiteEvent
+from fedward_protocol.site_events import COHORT_KEY_ID, LOG_BEGUN, RESTORED, SiteEvent
 
 ANN = {"by": "ann", "reason": "a test"}
 BUDGET = PatientBudget(epsilon=8, delta=1e-4)
@@ -224,7 +224,7 @@ def test_a_site_in_a_new_cluster_waits_for_its_export_and_continues_it(pod, is_l
     pod.paths.operator_key.write_text("another key")
     if is_lost:
         (pod.folder / RESTORED).touch()
-    assert "was restored" in pod.restart()
+    assert ("both empty" if is_lost else "was restored") in pod.restart()
     if is_lost:
         with pytest.raises(ValueError, match="spent budget is unknown"):
             pod.settle()
@@ -233,6 +233,34 @@ def test_a_site_in_a_new_cluster_waits_for_its_export_and_continues_it(pod, is_l
 
     assert (pod.log.obstacle, pod.spent()) == (None, 7)
     assert verify(pod.paths.audit, verify(export).head).is_intact
+
+
+@pytest.mark.parametrize(("remedy", "spent"), [("volumes", 5), ("export", 5), ("accepted loss", 0)])
+def test_a_gateway_on_two_empty_volumes_stays_closed_until_a_person_acts(pod, remedy, spent):
+    head = verify(pod.paths.audit).head
+    (pod.folder / LOG_BEGUN).touch()
+    pod.log.refresh()
+    assert verify(pod.paths.audit).head == head, "the mark does not restart an open log"
+    pod.spend("first", 5)
+    volumes = {volume: pod.copy(volume, f"old {volume}") for volume in ("state", "audit")}
+    for volume in volumes:
+        pod.put_back(volume)
+
+    assert "existingClaim" in pod.restart()
+    with pytest.raises(ValueError, match="both empty"):
+        pod.archive("nothing")
+    with pytest.raises(ValueError, match="spent budget is unknown"):
+        pod.settle()
+    assert maintenance.find_problems(pod.paths) == [pod.restart()]
+
+    if remedy == "volumes":
+        for volume, kept in volumes.items():
+            pod.put_back(volume, kept)
+    elif remedy == "export":
+        pod.settle(volumes["audit"])
+    else:
+        pod.settle(accept_loss=True)
+    assert (pod.restart(), pod.spent()) == (None, spent)
 
 
 def test_a_lost_log_does_not_begin_again_by_itself(pod):
