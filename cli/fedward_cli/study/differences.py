@@ -17,7 +17,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_cli.study.subject import Subject
-from fedward_operator.api.job import Resources
+from fedward_operator.api.job import SiteJobSpec
 from fedward_protocol.plan import Plan
 
 _CODE = ("model.script.files.", "model.bundle.files.")
@@ -42,6 +42,7 @@ _HARMLESS = (
     "model.network.args*",
     "model.network.name",
     "model.network.pretrained",
+    "podTemplate*",
     "resources*",
     "rounds.deadlineS",
     "rounds.graceS",
@@ -109,11 +110,11 @@ class _Change:
 
 def compare(subject: Subject) -> Comparison | None:
     """Return what differs from the closest approved job; None if no job was approved."""
-    now = _settings(subject.plan, subject.image, subject.resources)
+    now = _settings(subject.plan, subject)
     found = []
     for other in subject.approved_before:
         with suppress(ValidationError):
-            before = _settings(Plan.parse(other.plan.encode()), other.image, other.resources)
+            before = _settings(Plan.parse(other.plan.encode()), other)
             found.append((f"{other.job.namespace}/{other.job.name}", list(_changes(before, now))))
     if not found:
         return None
@@ -123,14 +124,19 @@ def compare(subject: Subject) -> Comparison | None:
     return Comparison(job, weakenings, others)
 
 
-def _settings(plan: Plan, image: str | None, resources: Resources) -> dict[str, Any]:
+def _settings(plan: Plan, job: Subject | SiteJobSpec) -> dict[str, Any]:
     document = plan.model_dump(mode="json", by_alias=True, exclude={"job"})
     filters: dict[str, Any] = {}
     for rule in document["privacy"]["filters"]:
         name = rule.pop("name")
         filters[name if name not in filters else f"{name}[{len(filters)}]"] = rule
     document["privacy"]["filters"] = filters
-    return document | {"namespace": plan.job.namespace, "image": image, "resources": resources.model_dump(mode="json")}
+    return document | {
+        "namespace": plan.job.namespace,
+        "image": job.image,
+        "resources": job.resources.model_dump(mode="json"),
+        "podTemplate": job.pod_template.model_dump(mode="json", by_alias=True),
+    }
 
 
 def _changes(before: Mapping[str, Any], now: Mapping[str, Any], prefix: str = "") -> Iterator[_Change]:

@@ -18,7 +18,7 @@ from fedward_cli.study.review import Review, Row
 
 _WIDTH = 100
 _LABEL_WIDTH = 16
-_IN_SHORT_FORM = ("Data", "Program", "Privacy loss", "Differences")
+_IN_SHORT_FORM = ("Data", "Program", "Privacy loss", "Placement", "Differences")
 
 
 def plain(text: object) -> str:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
 
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
-from fedward_cli.study import budgets, first_sheet
+from fedward_cli.study import budgets, demands, first_sheet
 from fedward_cli.study.differences import Comparison, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
@@ -86,9 +85,11 @@ def review(subject: Subject) -> Review:
         "Patients": _patients(account),
         "Program": _program(subject),
         "Privacy loss": "; ".join([*claims.privacy_loss(account), *budgets.remaining(subject)]),
-        "Resources": _resources(subject),
+        "Resources": demands.resources(subject),
         "Other sites": _listed(lists["Other sites"]) or "none",
     }
+    if placement := "; ".join(demands.placement(subject)):
+        facts["Placement"] = placement
     if compared := compare(subject):
         lists["Other differences"] = compared.others
         facts["Differences"] = _differences(compared)
@@ -215,25 +216,6 @@ def _program(subject: Subject) -> str:
     return f"{text}, in the researcher's image {subject.image}" if subject.image else f"{text}, in your installed image"
 
 
-def _resources(subject: Subject) -> str:
-    plan, resources, policy = subject.plan, subject.resources, subject.policy
-    gpus = resources.gpu.count if resources.gpu else 0
-    parts = [f"{gpus or 'no'} GPU{'s' if gpus > 1 else ''}"]
-    if memory := resources.memory or (policy.limits.memory if policy else None):
-        parts.append(f"{memory} of memory")
-    if traffic := dict(subject.traffic):
-        parts.append(f"each round {traffic['uploadPerSiteAndRound']} out and {traffic['downloadPerSiteAndRound']} in")
-    else:
-        parts.append("each round at most one model's size out and in")
-    limit = f"at most {timedelta(seconds=round(plan.active_deadline_s))}" if plan.active_deadline_s else "no time limit"
-    parts.append(f"{plan.rounds.count} rounds, {limit}")
-    if policy and policy.schedule:
-        parts.append("only in your time windows")
-    if policy and (dataset := policy.dataset(plan.data.dataset)) and dataset.until:
-        parts.append(f"not after {dataset.until}")
-    return "; ".join(parts)
-
-
 def _warnings(subject: Subject, account: Account, compared: Comparison | None) -> Iterator[str]:
     plan = subject.plan
     if subject.objection:
@@ -247,6 +229,7 @@ def _warnings(subject: Subject, account: Account, compared: Comparison | None) -
         yield "The hospital's policy is not known here, so this page shows only the job's own protection."
     if subject.image and "@sha256:" not in subject.image:
         yield "The image is named without a digest, so its content can change after your approval."
+    yield from demands.warnings(subject)
     if account.allowance.min_cases <= 1:
         what = "count" if account.held_out else "score"
         yield f"No smallest group is set (privacy.minCases), so a single patient's {what} can leave."

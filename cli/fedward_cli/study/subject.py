@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, cast
 
@@ -22,7 +22,7 @@ from fedward_cli.jobs.traffic import traffic
 from fedward_cli.local.plan import create_first_model
 from fedward_cli.local.processes import check_trainer_installed
 from fedward_operator import conditions, reasons
-from fedward_operator.api.job import ModelSource, Resources, SiteJobSpec
+from fedward_operator.api.job import ModelSource, PodTemplate, Resources, SiteJobSpec
 from fedward_operator.api.policy import InspectedDataset, SitePolicySpec
 from fedward_operator.api.typed_dicts import SiteJobDict
 from fedward_operator.manifests import Manifest
@@ -51,6 +51,7 @@ class Subject:
             hospital has accepted them yet.
         is_network_unknown: The job is at a hospital whose report on its network policies is missing.
         job_losses: What jobs have spent and reserved of the patients' budget, if there is one and that is known.
+        backoff_limit: How often a failed trainer is restarted.
     """
 
     plan: Plan
@@ -69,6 +70,8 @@ class Subject:
     open_network: str | None = None
     is_network_unknown: bool = False
     job_losses: gateway.JobLosses | None = None
+    pod_template: PodTemplate = field(default_factory=PodTemplate)
+    backoff_limit: int | None = None
 
 
 def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
@@ -102,6 +105,8 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         approved_before=tuple(_approved_before(found, run)),
         open_network=isolated["message"] if isolated and isolated["status"] == "False" else None,
         is_network_unknown=isolated is None,
+        pod_template=spec.pod_template,
+        backoff_limit=spec.backoff_limit,
         job_losses=_read_job_losses(namespace, spec.dataset, policy),
     )
 
@@ -165,6 +170,8 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
         spec.resources,
         state,
         objection="; ".join(objections) or None,
+        pod_template=spec.pod_template,
+        backoff_limit=spec.backoff_limit,
         inspected=_counted(job, plan, site),
     )
 

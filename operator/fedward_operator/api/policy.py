@@ -340,6 +340,11 @@ class SitePolicySpec(Resource):
     priority_class_name: ConfigMapName | None = Field(
         None, description="PriorityClass of trainers; replaces the one that a job requests"
     )
+    allowed_priority_classes: tuple[ConfigMapName, ...] | None = Field(
+        None,
+        max_length=16,
+        description="PriorityClasses that a job gets on request; any if left out, none if empty, never a system class",
+    )
     queue: LabelValue | None = Field(
         None,
         min_length=1,

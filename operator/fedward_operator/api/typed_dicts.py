@@ -267,6 +267,7 @@ class SitePolicySpecDict(TypedDict, total=False):
     cpuFallback: bool
     limits: dict[str, Any]
     priorityClassName: str
+    allowedPriorityClasses: list[str]
     queue: str
     trainerLabels: dict[str, str]
     trainerAnnotations: dict[str, str]

@@ -18,7 +18,7 @@ from fedward_operator import reasons
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import Privacy, Schedule, SitePolicySpec, Volume
-from fedward_operator.site.placement import covers, gpu_resource, node_selector_of, tolerations_of
+from fedward_operator.site.placement import covers, gpu_resource, node_selector_of, priority_class_of, tolerations_of
 from fedward_operator.site.terms import breaks_terms
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -258,7 +258,7 @@ def _admitted(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, no
         supplemental_groups=dataset.supplemental_groups,
         image=job.image or installed_image,
         resources={name: given for name, request, limit in _quantities(job, policy) if (given := request or limit)},
-        priority_class_name=policy.priority_class_name or pod.priority_class_name,
+        priority_class_name=priority_class_of(policy, pod.priority_class_name),
         seconds=closes_in(policy.schedule, now) if policy.schedule else None,
         node_selector=node_selector_of(policy, pod.node_selector),
         tolerations=tolerations_of(policy, pod.tolerations),

@@ -54,6 +54,17 @@ def tolerations_of(policy: SitePolicySpec, requested: Sequence[Toleration] = ())
     return (*named, *(each for each in requested if each not in named))
 
 
+def priority_class_of(policy: SitePolicySpec, requested: str | None) -> str | None:
+    """Return a trainer's PriorityClass: the policy's own, or else the requested one if the policy allows it.
+
+    Kubernetes reserves the prefix `system-` for classes that outrank all of a hospital's own pods.
+    """
+    if policy.priority_class_name or requested is None or requested.startswith("system-"):
+        return policy.priority_class_name
+    allowed = policy.allowed_priority_classes
+    return requested if allowed is None or requested in allowed else None
+
+
 def covers(allowed: Toleration, requested: Toleration) -> bool:
     """Return whether `allowed` tolerates every taint that `requested` does."""
     covers_value = allowed.operator == "Exists" or (requested.operator == "Equal" and requested.value == allowed.value)

@@ -220,7 +220,7 @@ spec:
                           - NoExecute
                   priorityClassName:
                     type: string
-                    description: A PriorityClass at the site
+                    description: A PriorityClass at the site; ignored unless its policy allows it
                     pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
               backoffLimit:
                 type: integer

@@ -530,6 +530,13 @@ spec:
                 type: string
                 description: PriorityClass of trainers; replaces the one that a job requests
                 pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
+              allowedPriorityClasses:
+                type: array
+                description: PriorityClasses that a job gets on request; any if left out, none if empty, never a system class
+                maxItems: 16
+                items:
+                  type: string
+                  pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
               queue:
                 type: string
                 description: Kueue LocalQueue that admits trainers and inspections. A change restarts running trainers

@@ -65,4 +65,6 @@ class PodTemplate(Resource):
 
     node_selector: Labels = Field(default_factory=dict, description="Labels of the node")
     tolerations: tuple[Toleration, ...] = Field((), max_length=16, description="Tolerated taints")
-    priority_class_name: ConfigMapName | None = Field(None, description="A PriorityClass at the site")
+    priority_class_name: ConfigMapName | None = Field(
+        None, description="A PriorityClass at the site; ignored unless its policy allows it"
+    )

@@ -128,6 +128,14 @@ def test_a_disrupted_aggregator_is_restarted_but_not_one_whose_job_failed():
     assert disrupted == {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}
 
 
+def test_a_jobs_pod_template_has_no_effect_at_the_hub():
+    asked = {"nodeSelector": {"a": "b"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "urgent"}
+    plain, demanding = (
+        resources.aggregator_job(OWNER, each, 1, SETTINGS) for each in (spec(), spec(podTemplate=asked))
+    )
+    assert demanding == plain
+
+
 def test_a_site_job_is_in_the_sites_namespace_and_satisfies_the_schema():
     wanted = spec(resources={"gpu": {"count": 2}}, podTemplate={"nodeSelector": {"disk": "fast"}}, backoffLimit=1)
     manifest = resources.site_job(OWNER, wanted, "north", ("{}", "d" * 64), SETTINGS, attempt=2, suspend=False)

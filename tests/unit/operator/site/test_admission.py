@@ -38,10 +38,20 @@ def test_a_job_that_meets_all_rules_is_admitted_with_the_limits_as_defaults():
     assert admitted.resources == {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "1Gi"}
 
 
-def test_the_hospital_decides_about_the_priority_of_trainers():
-    job = site_job(podTemplate={"priorityClassName": "urgent"})
-    assert verdict(job, policy()).priority_class_name == "urgent"
-    assert verdict(job, policy(priorityClassName="idle")).priority_class_name == "idle"
+@pytest.mark.parametrize(
+    ("requested", "rules", "given"),
+    [
+        ("urgent", {}, "urgent"),
+        ("urgent", {"priorityClassName": "idle"}, "idle"),
+        ("urgent", {"allowedPriorityClasses": []}, None),
+        ("urgent", {"allowedPriorityClasses": ["urgent"]}, "urgent"),
+        ("system-node-critical", {}, None),
+        ("system-cluster-critical", {"allowedPriorityClasses": ["system-cluster-critical"]}, None),
+    ],
+)
+def test_the_hospital_decides_about_the_priority_of_trainers(requested, rules, given):
+    job = site_job(podTemplate={"priorityClassName": requested})
+    assert verdict(job, policy(**rules)).priority_class_name == given
 
 
 @pytest.mark.parametrize(

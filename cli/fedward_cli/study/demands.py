@@ -1,0 +1,70 @@
+"""What a job asks of a hospital's cluster, in the words of its review."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+
+from fedward_cli.study.subject import Subject
+from fedward_operator.api.job import Toleration
+from fedward_operator.site.placement import node_selector_of, priority_class_of
+
+
+def resources(subject: Subject) -> str:
+    """Describe the hardware, traffic and time that the job takes."""
+    plan, requested, policy = subject.plan, subject.resources, subject.policy
+    gpus = requested.gpu.count if requested.gpu else 0
+    parts = [f"{gpus or 'no'} GPU{'s' if gpus > 1 else ''}"]
+    if requested.gpu and requested.gpu.most > gpus:
+        parts.append(f"up to {requested.gpu.most} GPUs if you allocate them")
+    if cpu := requested.cpu or (policy.limits.cpu if policy else None):
+        parts.append(f"{cpu} CPU")
+    if memory := requested.memory or (policy.limits.memory if policy else None):
+        parts.append(f"{memory} of memory")
+    if traffic := dict(subject.traffic):
+        parts.append(f"each round {traffic['uploadPerSiteAndRound']} out and {traffic['downloadPerSiteAndRound']} in")
+    else:
+        parts.append("each round at most one model's size out and in")
+    limit = f"at most {timedelta(seconds=round(plan.active_deadline_s))}" if plan.active_deadline_s else "no time limit"
+    parts.append(f"{plan.rounds.count} rounds, {limit}")
+    if subject.backoff_limit is not None:
+        parts.append(f"restarts after failures: {subject.backoff_limit}")
+    if policy and policy.schedule:
+        parts.append("only in your time windows")
+    if policy and (dataset := policy.dataset(plan.data.dataset)) and dataset.until:
+        parts.append(f"not after {dataset.until}")
+    return "; ".join(parts)
+
+
+def placement(subject: Subject) -> Iterator[str]:
+    """Yield each request of the job's `podTemplate`, and say where the hospital's policy overrides it."""
+    pod, policy = subject.pod_template, subject.policy
+    selector = node_selector_of(policy, pod.node_selector) if policy else pod.node_selector
+    for label, value in pod.node_selector.items():
+        replaced = f", which your policy replaces with {selector[label]}" if selector[label] != value else ""
+        yield f"asks for a node with the label {label}={value}{replaced}"
+    for toleration in pod.tolerations:
+        yield f"asks to use nodes that are reserved by {_taints(toleration)}"
+    if name := pod.priority_class_name:
+        is_ignored = policy is not None and priority_class_of(policy, name) != name
+        yield f"asks for the priority class {name}" + (
+            ", which your site ignores from release 0.8" if is_ignored else ""
+        )
+
+
+def warnings(subject: Subject) -> Iterator[str]:
+    """Yield a warning for each request that the job gets only because the policy sets no limit."""
+    pod, policy = subject.pod_template, subject.policy
+    if policy is None:
+        return
+    is_priority_open = policy.priority_class_name is None and policy.allowed_priority_classes is None
+    if is_priority_open and (name := priority_class_of(policy, pod.priority_class_name)):
+        yield f"With the priority class {name}, the job may evict your other work. Set allowedPriorityClasses."
+    if pod.tolerations and policy.allowed_tolerations is None:
+        yield "The job may run on nodes that you have reserved; see Placement. Set allowedTolerations."
+
+
+def _taints(toleration: Toleration) -> str:
+    name = f"the taint {toleration.key}" if toleration.key else "any taint"
+    value = f"={toleration.value}" if toleration.operator == "Equal" else ""
+    return name + value + (f" ({toleration.effect})" if toleration.effect else "")
