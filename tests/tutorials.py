@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import yaml
+
 ROOT = Path(__file__).resolve().parents[1]
 
 
@@ -35,6 +37,21 @@ def commands(page, heading=None):
 def yaml_blocks(page, heading=None):
     """Return the texts of the blocks of YAML."""
     return re.findall(r"^```yaml\n(.*?)^```", text(page, heading), re.MULTILINE | re.DOTALL)
+
+
+def add_values(file, *blocks):
+    """Add blocks of YAML to a values file as its owner would, section by section, and return its values."""
+
+    def merged(old, new):
+        if isinstance(old, dict) and isinstance(new, dict):
+            return old | {name: merged(old.get(name), value) for name, value in new.items()}
+        return new
+
+    values = yaml.safe_load(file.read_text())
+    for block in blocks:
+        values = merged(values, yaml.safe_load(block))
+    file.write_text(yaml.safe_dump(values))
+    return values
 
 
 def run(lines, folder, **variables):

@@ -42,7 +42,7 @@ gateway:
     size: 50Gi
     # Default: the cluster's default StorageClass. It cannot be changed later. Also the default for trainers' state.
     storageClass: ""
-    # Existing PersistentVolumeClaim to use instead.
+    # Existing PersistentVolumeClaim to use instead. Helm refuses an upgrade that leaves it out again.
     existingClaim: ""
   # Volume for the audit log. It stays when the chart is uninstalled.
   audit:

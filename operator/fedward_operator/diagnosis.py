@@ -39,6 +39,7 @@ CHECKED: Sequence[Kind] = (
 )
 
 HUB_OPERATOR = "fedward-hub-operator"
+SITE_OPERATOR = "fedward-site-operator"
 
 _BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure", "LabelsDoubtful", "UpdatesDoubtful")
 _ONLY_WARNINGS = ("Degraded", "OptOutsMatched", "LabelsDoubtful", "UpdatesDoubtful")
@@ -86,7 +87,7 @@ def diagnose(objects: Sequence[Manifest]) -> list[ObjectProblem]:
     policies = {each["metadata"]["namespace"] for each in objects if each["kind"] == "SitePolicy"}
     for each in objects:
         name, namespace = each["metadata"]["name"], each["metadata"].get("namespace")
-        if (each["kind"], name) == ("Deployment", "fedward-site-operator") and namespace not in policies:
+        if (each["kind"], name) == ("Deployment", SITE_OPERATOR) and namespace not in policies:
             message = f"the namespace {namespace} has no SitePolicy, so no job runs here"
             findings.append(
                 ObjectProblem(
@@ -166,6 +167,10 @@ def _check_balancer(service: Manifest) -> Iterator[ObjectProblem]:
 def _warning_of_hub(reason: str, message: str) -> ObjectProblem:
     """Return a warning that this hub lacks a restriction which a newly installed hub has."""
     return ObjectProblem(Level.WARNING, "hub", reason, message, "read docs/how-to/share-a-hub.md")
+
+
+def deployments_named(name: str, objects: Sequence[Manifest]) -> list[Manifest]:
+    return [each for each in objects if (each["kind"], each["metadata"]["name"]) == ("Deployment", name)]
 
 
 def option_of(deployment: Manifest, name: str) -> list[str]:

@@ -17,6 +17,8 @@ from hack.federation.helm import of_kind, render
 from hack.kube.control_plane import free_ports, listens
 from hack.kube.waiting import wait_until
 
+from fedward_cli.cluster.firewall import API_SERVER_NAME, name_for_checks
+
 LIMIT = 3
 MODULES = Path("/etc/nginx/modules-enabled/50-mod-stream.conf")
 
@@ -134,8 +136,9 @@ def test_the_proxy_listens_on_ipv4_and_where_it_exists_on_ipv6(proxy: tuple[int,
 @pytest.mark.parametrize(
     ("name", "upstream"),
     [
-        ("kubernetes.default.svc", "kubernetes.default.svc.cluster.local"),
+        (API_SERVER_NAME, "kubernetes.default.svc.cluster.local"),
         ("brain-tumour-2.team-1.fed.example.org", "brain-tumour-2-aggregator.team-1.svc.cluster.local"),
+        (name_for_checks("fed.example.org"), "kubernetes.default.svc.cluster.local"),
         (None, None),
         ("fed.example.org", None),
         ("research.fed.example.org", None),

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
 import pytest
-import yaml
 from hack import forks
 from hack.federation import gateway, helm
 from hack.federation.commands import COMMAND_MODULES, environment, kubectl_of
@@ -157,12 +156,7 @@ class Hospital:
 
     def add_values(self, *blocks):
         """Add blocks of YAML to `data.yaml`, and return its values."""
-        values = yaml.safe_load((self.folder / "data.yaml").read_text())
-        for block in blocks:
-            for name, added in yaml.safe_load(block).items():
-                values[name] = values.get(name, {}) | added
-        (self.folder / "data.yaml").write_text(yaml.safe_dump(values))
-        return values
+        return tutorials.add_values(self.folder / "data.yaml", *blocks)
 
 
 @contextlib.contextmanager

@@ -64,12 +64,12 @@ class Invitation:
         except urllib.error.HTTPError as error:
             return error.code, json.loads(error.read())
 
-    def request_certificate(self, token=None, identity=None, name=None):
+    def request_certificate(self, token=None, identity=None, name=None, signer="fedward.io/site"):
         """Request a certificate; return the status code."""
         wanted = Identity(FEDERATION, "site", identity or self.site)
         _, pem = pki.request_certificate(wanted, [gateway_name(wanted.name, FEDERATION)])
         spec = {
-            "signerName": "fedward.io/site",
+            "signerName": signer,
             "request": base64.b64encode(pem).decode(),
             "usages": ["digital signature", "client auth", "server auth"],
         }

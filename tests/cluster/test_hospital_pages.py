@@ -5,6 +5,7 @@ import re
 
 import pytest
 import yaml
+from hack.federation import gateway
 from hack.federation.commands import fedward
 from hack.federation.operators import GROUP, end_pod, install_crds, jobs, make, make_volume, names, site_jobs, the_pod
 from hack.kube.waiting import wait_until
@@ -12,12 +13,15 @@ from tests.cluster.hospital import NAMESPACE, new_hospital, write_cohort
 from tests.cluster.invitations import Invitation
 from tests.cluster.test_automatic_job import end_inspection
 from tests.cluster.test_isolation import allow_dns, policies
-from tests.tutorials import commands, text, yaml_blocks
+from tests.tutorials import add_values, commands, text, yaml_blocks
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_node.gateway.audit import verify
+from fedward_node.gateway.continuity import VOLUMES_LOST
+from fedward_node.gateway.guarded_log import GuardedLog, Paths
 from fedward_protocol.datasets.inspection import Inspection, Report, unpack_statistics
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.site_events import LOG_BEGUN
 
 pytestmark = pytest.mark.cluster
 
@@ -32,6 +36,7 @@ def prepare(hospital, *options):
     """Receive an invitation, provide the scans and write the policy; return the invitation."""
     invitation = Invitation(hospital.federation, "north", *options)
     (hospital.folder / "north.yaml").write_text(invitation.done.stdout)
+    add_values(hospital.folder / "north.yaml", f"hub: {{address: '{hospital.federation.hub_address}'}}")
     (scans,) = yaml_blocks(JOINING, "Provide the scans")
     (hospital.folder / "scans.yaml").write_text(scans)
     *create, show = commands(JOINING, "Provide the scans")
@@ -116,7 +121,21 @@ def test_both_checks_pass(north):
     *_, test, doctor = commands(JOINING, "Install and check")
 
     assert "Succeeded" in north.run_with_pod(test, "check", "fedward_operator")
-    assert "no problems found" in north.run(doctor)
+    printed = north.run(doctor)
+    assert ("no problems found" in printed, "not checked" in printed) == (True, False), printed
+
+
+def test_a_gateway_that_gets_empty_volumes_names_that_cause(north, tmp_path):
+    def published():
+        gateway.mount_keys(north.plane, NAMESPACE, tmp_path)
+        return (tmp_path / "operator" / LOG_BEGUN).exists()
+
+    wait_until("the operator has noted the audit log", published)
+    (tmp_path / "audit").mkdir()
+    log = GuardedLog(Paths(*(tmp_path / each for each in ("state", "audit", "tls", "operator/operator.pub"))), print)
+    log.refresh()
+
+    assert log.obstacle == VOLUMES_LOST
 
 
 def test_the_hospital_sees_the_statistics_that_the_hub_receives(north):
@@ -181,7 +200,7 @@ def test_a_job_is_reviewed_approved_and_declined_and_the_exported_log_shows_it(n
     assert liver.wait_for_site("liver", reason="Declined")["message"].endswith(": no ethics vote yet")
     wait_until("no trainer", lambda: not jobs(north.plane, NAMESPACE))
     assert re.search(r"liver.* Refused .*no ethics vote yet", north.run(*commands(OPERATING, "Operation")))
-    assert "Declined" in fedward(north.plane, "doctor", "-n", NAMESPACE).stdout
+    assert "Declined" in north.run(f"fedward doctor -n {NAMESPACE} || true")
 
     wait_until("the decision is recorded", lambda: north.recorded("withdrawn"))
     write_cohort(north.plane, NAMESPACE, north.mounts / "state", "liver-ct", "P0017")

@@ -61,7 +61,7 @@ def back_up(federation, site):
     file.write_text(json.dumps({**backup, "items": own}))
     proxy = {"service": {"type": "ClusterIP"}}  # this cluster has no load balancer
     values = {"domain": FEDERATION, "researchNamespaces": [federation.namespace], "ingressProxy": proxy}
-    (federation.folder / "values.yaml").write_text(yaml.safe_dump(values))
+    (federation.folder / "hub.yaml").write_text(yaml.safe_dump(values))
 
 
 def lose_hub(federation, site):

@@ -63,7 +63,7 @@ def test_a_restored_site_keeps_its_refusals_and_its_spent_budget(federation, sta
     north, restored = invitation.site, f"{invitation.site}-restored"
     commands = tutorials.commands(PAGE)
     status, backup, prepare, install, settle, archive, rename = (
-        commands[start:stop] for start, stop in ((0, 1), (1, 5), (5, 7), (7, 8), (8, 9), (9, 10), (10, None))
+        commands[start:stop] for start, stop in ((0, 1), (1, 5), (5, 8), (8, 9), (9, 10), (10, 11), (11, None))
     )
     (tmp_path / "charts").symlink_to(helm.ROOT / "charts")
     monkeypatch.setenv("KUBECONFIG", str(hospital.admin_kubeconfig))
@@ -127,6 +127,11 @@ def test_a_restored_site_keeps_its_refusals_and_its_spent_budget(federation, sta
     (tmp_path / "north.yaml").write_text(yaml.safe_dump(invitation.values))
     run(prepare, restored)
     make_claims(hospital, restored, "scans", "restored-state", "restored-audit")
+    saved = yaml.safe_load((tmp_path / "values.yaml").read_text())
+    (tmp_path / "data.yaml").write_text(
+        yaml.safe_dump({name: saved[name] for name in saved.keys() - invitation.values})
+    )
+    tutorials.add_values(tmp_path / "data.yaml", *tutorials.yaml_blocks(PAGE, "Restore"))
     run(install, restored)
     _, probes = join(restored)
     assert (verdict(), jobs(hospital, restored)) == ("Declined", [])

@@ -17,6 +17,7 @@ from hack.kube.waiting import wait_until
 from hack.link import Link
 from tests.cluster.conftest import control_plane
 from tests.cluster.hub_pages import ADMIN, BACKUP, HOSPITALS, type_commands
+from tests.tutorials import add_values, yaml_blocks
 
 pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
 
@@ -53,9 +54,12 @@ class Releases:
     def at_hub(self, page, heading, only=slice(None)):
         return type_commands(self.federation, page, heading, only)
 
-    def at_hospital(self, page, heading, only, names=None):
-        type_commands(self.federation, page, heading, only, names, plane=self.federation.hospital, namespace=self.home)
+    def at_hospital(self, page, heading, only):
+        type_commands(self.federation, page, heading, only, plane=self.federation.hospital, namespace=self.home)
         self.start_site()
+
+    def set_in_invitation(self, **hub):
+        add_values(self.federation.folder / "north.yaml", yaml.safe_dump({"hub": hub}))
 
     def start_hub(self):
         self._start("hub", self.federation.hub, "fedward")
@@ -120,10 +124,12 @@ def install(releases):
 def join(releases, address):
     federation, home = releases.federation, releases.home
     releases.at_hub(HOSPITALS, "Invite a hospital", slice(0, 2))
-    values = {"policy": POLICY | {"approval": "manual"}, "crds": {"enabled": False}, "hub": {"address": address}}
+    values = {"policy": POLICY | {"approval": "manual"}, "crds": {"enabled": False}}
+    (federation.folder / "data.yaml").write_text(yaml.safe_dump(values))
+    releases.set_in_invitation(address=address)
     access = ("-n", home, "--create-namespace", "--kubeconfig", federation.hospital.admin_kubeconfig)
-    files = ("-f", federation.folder / "north.yaml", "-f", "-")
-    helm.run("install", "fedward-site", helm.CHARTS["site"], *access, *files, given=yaml.safe_dump(values))
+    files = ("-f", federation.folder / "north.yaml", "-f", federation.folder / "data.yaml")
+    helm.run("install", "fedward-site", helm.CHARTS["site"], *access, *files)
     make_volume(federation.hospital, home, "scans")
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     claims = f"/api/v1/namespaces/{home}/persistentvolumeclaims"
@@ -161,19 +167,21 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
         join(releases, old.address)
         reinstall_and_sync(releases)
 
+        add_values(folder / "hub.yaml", yaml_blocks(ADMIN, "Use your own CA")[0])
         releases.at_hub(ADMIN, "Use your own CA")
         releases.start_hub()
         wait_until("the site has it", lambda: releases.gateway_files()["ca.crt"] == (folder / "own.crt").read_bytes())
 
         files = releases.gateway_files()
         releases.at_hub(HOSPITALS, "Readmit a hospital", FIRST)
-        releases.at_hospital(
-            HOSPITALS, "Readmit a hospital", SECOND, {"north.yaml": f"north.yaml --set hub.address={old.address}"}
-        )
+        releases.set_in_invitation(address=old.address)
+        releases.at_hospital(HOSPITALS, "Readmit a hospital", SECOND)
         wait_until("a new key", lambda: releases.gateway_files()["tls.key"] != files["tls.key"])
         releases.wait_for_heartbeats()
 
-        releases.at_hospital(ADMIN, "Change the hub's address", FIRST, {"hub.example.net:443": new.address})
+        releases.set_in_invitation(address=new.address)
+        releases.at_hospital(ADMIN, "Change the hub's address", FIRST)
+        add_values(folder / "hub.yaml", yaml_blocks(ADMIN, "Change the hub's address")[1])
         releases.at_hub(ADMIN, "Change the hub's address", SECOND)
         releases.start_hub()
         old.target = "127.0.0.1:0"
@@ -183,6 +191,7 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
 
         (folder / "new-ca.crt").write_bytes(new_ca.ca.read_bytes())
         releases.at_hub(ADMIN, "Change the API server's CA", slice(0, 2))
+        releases.set_in_invitation(ca=(folder / "hub-ca.crt").read_text())
         releases.at_hospital(ADMIN, "Change the API server's CA", LAST)
         releases.wait_for_heartbeats()
         new.target = recertified.address
@@ -193,7 +202,7 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
 
         releases.at_hub(BACKUP, "Backup")
         assert json.loads((folder / "hub.json").read_text())["items"][0]["metadata"]["name"] == "own-authority"
-        assert yaml.safe_load((folder / "values.yaml").read_text())["ingressProxy"] == {"host": "hub.example.net"}
+        assert yaml.safe_load((folder / "hub.yaml").read_text())["ingressProxy"] == {"host": "hub.example.net"}
         releases.at_hub(ADMIN, "Uninstall", slice(0, 3))
         wait_until("the trainer has stopped", lambda: not jobs(hospital, home))
         releases.stop("hub")

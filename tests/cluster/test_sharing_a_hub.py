@@ -7,7 +7,7 @@ import re
 import pytest
 from hack.federation import helm
 from hack.federation.commands import environment, kubectl_of, run_kubectl
-from hack.federation.operators import jobs, make
+from hack.federation.operators import jobs, make, names
 from hack.kube.waiting import wait_until
 from tests import releases, tutorials
 from tests.cluster.invitations import Invitation
@@ -39,6 +39,13 @@ class Release:
 
     def upgrade(self, *more):
         self.helm("upgrade", CHART, "--reset-then-reuse-values", *more)
+
+    def write_values(self, *headings):
+        """Write hub.yaml with the values in force and those of some sections of the page."""
+        file = self.federation.folder / "hub.yaml"
+        file.write_text(helm.run("get", "values", "fedward", "--output=yaml", *self.access))
+        blocks = [block for heading in headings for block in tutorials.yaml_blocks(PAGE, heading)]
+        tutorials.add_values(file, *(block.replace("cardiology", self.team) for block in blocks))
 
     def type(self, *words, may_fail=False):
         """Run the page's commands that contain these words, in the page's order."""
@@ -93,7 +100,8 @@ def test_a_hub_runs_jobs_only_in_its_research_namespaces(federation, release):
         assert not any(release.may(*right, namespace) for namespace in ("kube-system", release.namespace)), right
     assert release.missing_limits() == set()
 
-    release.type("researchNamespaces", "create quota", "patch fjob")
+    release.write_values("Research namespaces")
+    release.type("helm upgrade", "create quota", "patch fjob")
     assert release.missing_limits() == set(), "an upgrade keeps the limits"
     operator.stop()
     operator = release.start_operator()
@@ -148,10 +156,36 @@ def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_d
     printed = release.type("fedward doctor", may_fail=True)  # simulated nodes may not have started the pods yet
     assert all(reason in printed for reason in MISSING_LIMITS)
 
+    release.write_values("Research namespaces", "Hubs that lack these limits")
     release.type("helm upgrade")
     assert release.missing_limits() == set()
     wait_until("it is limited", lambda: not release.may("create", "jobs", federation.namespace))
     assert release.may("create", "jobs", release.team)
+
+
+def test_only_a_new_namespace_gets_a_pod_security_level_and_the_doctor_names_the_others(federation, release):
+    old, new = f"{release.team}-old", f"{release.team}-new"
+    kubectl = kubectl_of(federation.hub)
+
+    def warnings():
+        return [each for each in examine(release.namespace, kubectl).findings if each.reason == "NoPodSecurity"]
+
+    def refuses_privileges(namespace):
+        accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
+        wait_until("the default account", lambda: names(federation.hub, accounts))
+        pod = ("run", "root", "--image=none", "--privileged", "--dry-run=server", "-n", namespace)
+        return "violates PodSecurity" in run_kubectl(federation.hub, *pod).stderr
+
+    release.install(
+        "--set", f"researchNamespaces={{{old}}}", chart=releases.unpacked("6db2e44b") / "charts/fedward-hub"
+    )
+    release.upgrade("--set", f"researchNamespaces={{{old},{new}}}")
+
+    assert (refuses_privileges(old), refuses_privileges(new)) == (False, True)
+    (warning,) = warnings()
+    kubectl(warning.command.split()[1:])
+    release.upgrade()
+    assert (refuses_privileges(old), refuses_privileges(new), warnings()) == (True, True, [])
 
 
 def test_a_site_creates_only_its_own_objects_at_the_hub(federation, release):
@@ -169,6 +203,7 @@ def test_a_site_creates_only_its_own_objects_at_the_hub(federation, release):
     refusal = "only under the name fedward-site"
     wait_until("the policy applies", lambda: refusal in create_lease("other", "?dryRun=All"))
     wait_until("its own Lease is accepted", lambda: create_lease("fedward-site") == "")
+    assert invitation.request_certificate(signer="kubernetes.io/kube-apiserver-client") == 403
     assert [invitation.request_certificate(name=name) for name in ("other", home)] == [403, 201]
 
     release.helm("uninstall")

@@ -173,7 +173,8 @@ def test_doctor_finds_nothing_wrong(trained):
     federation.wait_until_connected()
     federation.fedward(federation.hub, "doctor", "-n", "fedward")
     for site in federation.sites.values():
-        federation.fedward(site.cluster, "doctor", "-n", site.namespace)
+        printed = federation.fedward(site.cluster, "doctor", "-n", site.namespace)
+        assert f"gateway in {site.namespace}" not in printed, "both kinds of connection were tried, and work"
 
 
 def test_a_researcher_watches_the_job_and_downloads_its_report(trained, tmp_path):

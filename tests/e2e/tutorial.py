@@ -126,7 +126,7 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
     hub = bare.hub
     hub.kubectl("create", "namespace", "research")
     before = inventory(hub)
-    push, push_again, upgrade, unpin, *_ = tutorials.commands("how-to/images.md")
+    push, push_again, upgrade, *_ = tutorials.commands("how-to/images.md")
     environment = variables(hub, REGISTRY=registry)
 
     def wait_for_operator(printed):
@@ -147,14 +147,18 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
 
     with (clone / "operator/Dockerfile").open("a") as dockerfile:
         dockerfile.write("COPY LICENSE /fixed\n")
-    pushed = tutorials.run([push_again, upgrade], clone, **environment)
+    (save,) = (each for each in tutorials.commands("how-to/hub-admin.md", "Run a hub") if "> hub.yaml" in each)
+    pushed = tutorials.run([save, push_again, upgrade], clone, **environment)
     assert wait_for_operator(pushed) != first
 
     own_tag = f"{first.rpartition('@')[0].rpartition(':')[2]}-{first[-64:][:12]}"
     doctor = "fedward doctor -n fedward"
-    pinned = tutorials.run([f"{upgrade} --set images.operator.tag={own_tag}", upgrade, doctor], clone, **environment)
+    unpinned = (clone / "hub.yaml").read_text()
+    tutorials.add_values(clone / "hub.yaml", json.dumps({"images": {"operator": {"tag": own_tag}}}))
+    pinned = tutorials.run([upgrade, upgrade, doctor], clone, **environment)
     assert (pinned.count("WARNING: your values pin"), pinned.count("ImagesPinned")) == (2, 1)
-    assert "pin" not in re.findall(r"[a-z]+", tutorials.run([unpin, doctor], clone, **environment))
+    (clone / "hub.yaml").write_text(unpinned)
+    assert "pin" not in re.findall(r"[a-z]+", tutorials.run([upgrade, doctor], clone, **environment))
     wait_for_operator(pushed)
 
     assert "already has a trial" in make(clone, hub, "deploy", f"REGISTRY={registry}", "CONFIRM=test")[1]

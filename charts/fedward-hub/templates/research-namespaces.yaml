@@ -21,13 +21,17 @@ rules:
 {{- $owner := dig "metadata" "annotations" (dict) $found }}
 {{- $isOwn := and (eq (get $owner "meta.helm.sh/release-name") $.Release.Name) (eq (get $owner "meta.helm.sh/release-namespace") $.Release.Namespace) }}
 {{- if and (include "fedward.isInstalled" $) (ne $name $.Release.Namespace) (or $isOwn (not $found)) }}
+{{- /* An existing namespace keeps its Pod Security level, because a stricter one could lock out its pods. */}}
+{{- $enforce := "pod-security.kubernetes.io/enforce" }}
+{{- $security := dict $enforce "restricted" }}
+{{- if $found }}{{ $security = pick (dig "metadata" "labels" (dict) $found) $enforce }}{{ end }}
 ---
 apiVersion: v1
 kind: Namespace
 metadata:
   name: {{ $name | quote }}
   {{- /* Without Fedward's labels, by which administrators delete what is left of it. */}}
-  labels: {{- $.Values.commonLabels | default dict | toYaml | nindent 4 }}
+  labels: {{- merge (dict) ($.Values.commonLabels | default dict) $security | toYaml | nindent 4 }}
   annotations: {{- merge (include "fedward.keep" $ | fromYaml) ($.Values.commonAnnotations | default dict) | toYaml | nindent 4 }}
 {{- end }}
 ---

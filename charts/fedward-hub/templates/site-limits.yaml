@@ -22,6 +22,10 @@ spec:
     - expression: object.metadata.name == variables.allowed
       messageExpression: '"a site may create this kind only under the name " + variables.allowed'
       reason: Forbidden
+    # Another signer's controller might approve the request, and issue a certificate for the cluster itself.
+    - expression: 'request.resource.resource == "leases" || dyn(object.spec).signerName == "fedward.io/site"'
+      message: a site may request a certificate only from the signer fedward.io/site
+      reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

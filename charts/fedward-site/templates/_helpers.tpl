@@ -10,6 +10,27 @@
 {{- required "hub.address: name the hub's host:port; it is in the file that `fedward invite` printed" .Values.hub.address }}
 {{- end }}
 
+{{/*
+The claim of one of the gateway's volumes; takes root and volume. Fails if the values merely omit the claim that is in use,
+as when it was given with --set: the gateway would lose its privacy ledger or its audit log.
+*/}}
+{{- define "fedward.gatewayClaim" -}}
+{{- $named := (index .root.Values.gateway .volume).existingClaim }}
+{{- $own := printf "fedward-gateway-%s" .volume }}
+{{- $namespace := .root.Release.Namespace }}
+{{- if not $named }}
+  {{- range lookup "apps/v1" "Deployment" $namespace "fedward-gateway" | dig "spec" "template" "spec" "volumes" list }}
+    {{- $used := dig "persistentVolumeClaim" "claimName" $own . }}
+    {{- if and (eq .name $.volume) (ne $used $own) }}
+      {{- $cause := printf "the gateway's records are on the claim %s, which your values no longer name, so nothing was changed" $used }}
+      {{- $remedy := printf "Copy it, and every other setting that your files lack, from: helm get values %s -n %s" $.root.Release.Name $namespace }}
+      {{- fail (printf "gateway.%s.existingClaim: %s. %s. To change the volume on purpose, name the new claim" $.volume $cause $remedy) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $named | default $own }}
+{{- end }}
+
 {{- define "fedward.proxyEnv" -}}
 {{- if or .Values.proxy.url .Values.proxy.existingSecret }}
 # In lower case, because gRPC reads no other.

@@ -45,9 +45,9 @@ spec:
             - {name: tmp, mountPath: /tmp}
       volumes:
         - name: state
-          persistentVolumeClaim: {claimName: {{ .Values.gateway.state.existingClaim | default "fedward-gateway-state" }}}
+          persistentVolumeClaim: {claimName: {{ include "fedward.gatewayClaim" (dict "root" . "volume" "state") }}}
         - name: audit
-          persistentVolumeClaim: {claimName: {{ .Values.gateway.audit.existingClaim | default "fedward-gateway-audit" }}}
+          persistentVolumeClaim: {claimName: {{ include "fedward.gatewayClaim" (dict "root" . "volume" "audit") }}}
         # The operator creates this Secret and this ConfigMap when the site joins the federation. Until then the pod waits.
         - name: tls
           secret: {secretName: fedward-gateway-tls, defaultMode: 0440}

@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from fedward_cli.cluster.firewall import examine_firewalls
 from fedward_cli.cluster.isolation import check_amazon_egress, check_network_policies, other_policy_kinds
 from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, KindUnknownError, Kubectl, find, kubectl, listed
 from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
+from fedward_cli.cluster.pod_security import examine_pod_security
 from fedward_operator.diagnosis import (
     CHECKED,
     HUB_OPERATOR,
+    SITE_OPERATOR,
     Level,
     ObjectProblem,
     check_proxy,
+    deployments_named,
     diagnose,
     outdated_rights,
 )
@@ -60,16 +64,9 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
     if not objects:
         hint = f"; no right to {', '.join(unreadable)}; name a namespace with -n" if unreadable else ""
         raise ClusterError(f"nothing of Fedward is in {namespace or 'this cluster'}{hint}")
-    findings = diagnose(objects)
-    for policy in (each for each in objects if each["kind"] == "SitePolicy"):
-        unknown = f"whether the policy {policy['metadata']['name']} is the one in Helm's values"
-        try:
-            if difference := compare_with_values(policy, run):
-                findings.insert(0, difference)
-        except ForbiddenError as error:
-            unreadable.append(f"{unknown}; that takes the right to {error.right}")
-        except ReleaseUnreadableError as error:
-            unreadable.append(f"{unknown}; {error}")
+    findings, uncompared = _examine_policies(objects, run)
+    unreadable += uncompared
+    findings += diagnose(objects)
     try:
         findings += _examine_proxies(objects, run)
     except ForbiddenError as error:
@@ -77,9 +74,27 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
     outdated, unlisted = _examine_rights(objects, run) if namespace is None else ([], [])
     findings += outdated
     unreadable += unlisted
-    openings, unchecked = _examine_isolation(objects, run)
-    findings = sorted([*findings, *openings], key=lambda finding: finding.level is not Level.ERROR)
-    return Diagnosis(findings, [*unreadable, *unchecked], len(objects))
+    for check in (_examine_isolation, examine_pod_security, examine_firewalls):
+        problems, unchecked = check(objects, run)
+        findings += problems
+        unreadable += unchecked
+    findings.sort(key=lambda finding: finding.level is not Level.ERROR)
+    return Diagnosis(findings, unreadable, len(objects))
+
+
+def _examine_policies(objects: list[Manifest], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
+    """Return the policies that differ from Helm's values, and the comparisons that could not be made."""
+    findings, unreadable = [], []
+    for policy in (each for each in objects if each["kind"] == "SitePolicy"):
+        unknown = f"whether the policy {policy['metadata']['name']} is the one in Helm's values"
+        try:
+            if difference := compare_with_values(policy, run):
+                findings.append(difference)
+        except ForbiddenError as error:
+            unreadable.append(f"{unknown}; that takes the right to {error.right}")
+        except ReleaseUnreadableError as error:
+            unreadable.append(f"{unknown}; {error}")
+    return findings, unreadable
 
 
 def _examine_rights(objects: list[Manifest], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
@@ -107,9 +122,7 @@ def _examine_rights(objects: list[Manifest], run: Kubectl) -> tuple[list[ObjectP
 
 
 def _examine_proxies(objects: list[Manifest], run: Kubectl) -> Iterator[ObjectProblem]:
-    for each in objects:
-        if (each["kind"], each["metadata"]["name"]) != ("Deployment", HUB_OPERATOR):
-            continue
+    for each in deployments_named(HUB_OPERATOR, objects):
         namespace = each["metadata"]["namespace"]
         services = listed(run, "services", "--namespace", namespace, "-l", f"{LABEL_COMPONENT}=ingress-proxy")
         if services and (config := find(run, "configmap", "fedward-ingress-proxy", namespace)):
@@ -121,11 +134,7 @@ def _examine_isolation(objects: list[Manifest], run: Kubectl) -> tuple[list[Obje
     policies = [each for each in objects if each["kind"] == "SitePolicy"]
     if not policies:
         return [], []
-    operators = {
-        each["metadata"]["namespace"]: each
-        for each in objects
-        if (each["kind"], each["metadata"]["name"]) == ("Deployment", "fedward-site-operator")
-    }
+    operators = {each["metadata"]["namespace"]: each for each in deployments_named(SITE_OPERATOR, objects)}
     findings, unchecked = list(check_amazon_egress(run)), []
     for policy in policies:
         if operator := operators.get(policy["metadata"]["namespace"]):

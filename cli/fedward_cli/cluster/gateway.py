@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.cluster.kubectl import ClusterError, find, kubectl, listed, piped, within
+from fedward_cli.cluster.kubectl import ClusterError, Kubectl, find, kubectl, listed, piped, within
 from fedward_operator import naming
 from fedward_operator.api.policy import Budget
 from fedward_protocol.datasets.cohort import KEY_FILE
@@ -44,9 +44,9 @@ class JobLosses:
     reserved: Mapping[str, JobLoss]
 
 
-def find_gateway(namespace: str | None) -> str | None:
+def find_gateway(namespace: str | None, run: Kubectl = kubectl) -> str | None:
     """Return the name of the running gateway pod, even if it is not ready, as when its certificate has expired."""
-    for pod in listed(kubectl, "pods", "-l", f"{naming.LABEL_COMPONENT}=gateway", *within(namespace)):
+    for pod in listed(run, "pods", "-l", f"{naming.LABEL_COMPONENT}=gateway", *within(namespace)):
         if pod["status"].get("phase") == "Running" and "deletionTimestamp" not in pod["metadata"]:
             return str(pod["metadata"]["name"])
     return None
@@ -120,9 +120,9 @@ def ask(namespace: str | None, *question: str, given: str | None = None) -> Any:
         raise
 
 
-def python_in_gateway(namespace: str | None, *arguments: str) -> list[str]:
+def python_in_gateway(namespace: str | None, *arguments: str, run: Kubectl = kubectl) -> list[str]:
     """Return kubectl's arguments that run Python in the gateway's pod."""
-    pod = find_gateway(namespace)
+    pod = find_gateway(namespace, run)
     if pod is None:
         where = f"the namespace {namespace}" if namespace else "kubectl's default namespace"
         raise ClusterError(f"no gateway runs in {where}; name the site's namespace with -n")

@@ -13,6 +13,7 @@ from textwrap import indent
 
 import yaml
 
+from fedward_cli.cluster.firewall import API_SERVER_NAME, names_of_jobs
 from fedward_cli.cluster.kubectl import (
     ClusterError,
     ForbiddenError,
@@ -65,6 +66,8 @@ class Invitation:
         return f"""\
 # Invitation of {self.site} to {self.federation}: values for the chart fedward-site.
 # Contains a one-time token, valid until {self.expires}; transfer this file over a secure channel.
+# Firewall: allow outbound TCP to {self.address}, without TLS inspection. If yours filters by TLS server name,
+# allow {API_SERVER_NAME} and {names_of_jobs(self.federation)}; no connection carries the name of that host.
 site: {json.dumps(self.site)}
 federation: {json.dumps(self.federation)}
 hub:

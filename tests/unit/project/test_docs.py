@@ -23,7 +23,10 @@ PAGES = sorted([*ROOT.glob("*.md"), ROOT / "hack/kube/README.md", *(ROOT / "docs
 OPERATOR = ROOT / "operator/fedward_operator"
 SOURCES = [
     *(path for path in sorted(OPERATOR.rglob("*.py")) if path.name != "reasons.py"),
-    *(ROOT / "cli/fedward_cli/cluster" / name for name in ("approvals.py", "live_policy.py")),
+    *(
+        ROOT / "cli/fedward_cli/cluster" / name
+        for name in ("approvals.py", "firewall.py", "live_policy.py", "pod_security.py")
+    ),
 ]
 """Modules that create conditions, refusals and findings."""
 REASON_POSITIONS = {

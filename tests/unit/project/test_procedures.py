@@ -4,6 +4,7 @@ import ast
 import contextlib
 import functools
 import importlib
+import itertools
 import re
 import textwrap
 from collections import defaultdict
@@ -118,3 +119,10 @@ def test_a_test_executes_every_command(page):
 @pytest.mark.parametrize(("page", "heading"), EXCEPTIONS)
 def test_an_exception_is_still_needed(page, heading):
     assert not_executed(page, heading)
+
+
+@pytest.mark.parametrize("page", pages())
+def test_no_procedure_sets_a_value_that_the_next_upgrade_would_drop(page):
+    for command, following in itertools.pairwise([*tutorials.commands(page), ""]):
+        if re.match("helm (install|upgrade) ", command) and "--set" in command:
+            assert re.match("helm get values .* > ", following), f"put the values into a file: {command}"
