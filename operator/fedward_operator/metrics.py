@@ -88,6 +88,10 @@ _SITE: Gauges = {
     "hub_connected": ("1 while the hub accepts the site's heartbeats", ()),
     "membership_not_after_timestamp_seconds": ("Expiry of the site's certificate", ()),
     "site_job_state": ("1 for the current state of the site's part in a job", (*_JOB, "state")),
+    "site_job_reason": (
+        "1 for the reason of that state, such as ApprovalPending; site_job is the name of the SiteJob",
+        (*_JOB, "site_job", "state", "reason"),
+    ),
     "site_job_queue_position": ("A job's place among those that wait for a slot", _JOB),
     "policy_ready": ("1 if there is exactly one valid SitePolicy", ()),
     "policy_budget_epsilon": (
@@ -169,6 +173,8 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
     unhealthy = {event.pod for event in caches.pod_events.values() if has_failed_probe([event])}
     pods = (pod for pod in caches.pods.values() if (pod.job[0], pod.name) not in unhealthy)
     lost = collections.Counter(pod.controller for pod in pods if pod.lost_with_node)
+    # A Job ignores evictions, so a pod that keeps exhausting its node would otherwise restart unnoticed.
+    evicted = collections.Counter(pod.controller for pod in caches.pods.values() if pod.exhausted_node)
     nsites = 0
     results = Results(caches)
     # The most recently changed jobs are last in the cache.
@@ -177,7 +183,8 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
         yield from _job_samples(view.key, job)
         yield from results.samples(view, job)
         if (aggregator := aggregators.get(view.uid)) is not None:
-            yield "job_aggregator_failures", view.key, max(aggregator.failures - lost[aggregator.uid], 0)
+            failures = max(aggregator.failures - lost[aggregator.uid], evicted[aggregator.uid])
+            yield "job_aggregator_failures", view.key, failures
         found = job["status"].get("conditions") or ()
         if conditions.find_outcome(found) is not None:
             continue
@@ -239,14 +246,17 @@ def site_samples(
         yield from _budget_samples(policy)
     for part in caches.site_jobs.values()[-_MAX_JOBS:]:
         key = part.spec["job"]["namespace"], part.spec["job"]["name"]
-        yield "site_job_state", (*key, part.status.get("state", reasons.PENDING)), 1
+        state = part.status.get("state", reasons.PENDING)
+        yield "site_job_state", (*key, state), 1
+        running = conditions.find(part.status.get("conditions") or (), "Running")
+        yield "site_job_reason", (*key, part.name, state, running["reason"] if running else state), 1
         if "queuePosition" in part.status:
             yield "site_job_queue_position", key, part.status["queuePosition"]
     for dataset, count in cases.items():
         yield "dataset_cases", (dataset,), count
     yield "gpus_allowed", (), policy.gpus.count * policy.concurrency if policy and policy.gpus else 0
-    running = (job for job in caches.trainers.values() if not (job.complete or job.failed or job.deleting))
-    yield "gpus_used", (), sum(job.gpus for job in running)
+    active = (job for job in caches.trainers.values() if not (job.complete or job.failed or job.deleting))
+    yield "gpus_used", (), sum(job.gpus for job in active)
     yield "hub_connected", (), is_connected
     if certificate_expires is not None:
         yield "membership_not_after_timestamp_seconds", (), certificate_expires.timestamp()

@@ -54,7 +54,7 @@ class PodView:
         owner: uid of the FederatedJob at the hub; name of the SiteJob at a site.
         job: namespace and name of the FederatedJob.
         problem: why it does not run.
-        report: termination message of an inspection.
+        report: termination message of an inspection, or of an aggregator that has succeeded.
         controller: uid of its Job.
         exhausted_node: whether the kubelet evicted the pod for lack of memory or disk.
         lost_with_node: whether its Job counts the pod as failed only because its node restarted or did not admit it.
@@ -160,6 +160,7 @@ def view_pod(item: Manifest, *, is_private: bool = False) -> PodView:
         ready=any(each["type"] == "Ready" and each["status"] == "True" for each in status.get("conditions") or ()),
         deleting="deletionTimestamp" in metadata,
         problem=_pod_problem(metadata["name"], labels.get(LABEL_COMPONENT, ""), status, is_private=is_private),
+        report="" if is_private else _final_message(status),
         controller=controller_of(metadata),
         exhausted_node=status.get("reason") == reasons.EVICTED and not _was_rejected(status),
         lost_with_node=_is_lost_with_node(status, is_deleted="deletionTimestamp" in metadata),
@@ -173,6 +174,11 @@ def view_pod(item: Manifest, *, is_private: bool = False) -> PodView:
 def _container_states(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
     return [each.get("state") or {} for each in containers]
+
+
+def _final_message(status: Mapping[str, Any]) -> str:
+    states = _container_states(status)
+    return states[-1].get("terminated", {}).get("message", "") if states and status.get("phase") == "Succeeded" else ""
 
 
 def _has_mounted(status: Mapping[str, Any]) -> bool:

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+from google.protobuf.json_format import MessageToJson
 from pydantic import ValidationError
 
 from fedward_protocol import logs, members, probes
@@ -18,6 +19,7 @@ from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Clock, wait_for_change
 from fedward_server.job import Job
@@ -99,6 +101,8 @@ async def _serve(chosen: argparse.Namespace) -> int:
                 code = await _until_over(job, service, chosen.initial or chosen.state / "initial.safetensors", stopped)
     if code == FAILED and job.state.failure is not None:
         write_termination_message(f"{job.state.failure.reason}: {job.state.failure.message}")
+    elif code == COMPLETED and job.state.ended_early:  # for an operator that was down when the job ended
+        write_termination_message(MessageToJson(pb.JobStatus(round=job.state.round, ended_early=job.state.ended_early)))
     _log.info("stopped", extra={"state": job.state.phase.value, "exit": code})
     return code
 

@@ -10,6 +10,7 @@ from fedward_cli.cluster.isolation import check_amazon_egress, check_network_pol
 from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, KindUnknownError, Kubectl, find, kubectl, listed
 from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
 from fedward_cli.cluster.pod_security import examine_pod_security
+from fedward_cli.cluster.prometheus import examine_monitoring
 from fedward_operator.diagnosis import (
     CHECKED,
     HUB_OPERATOR,
@@ -74,7 +75,7 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
     outdated, unlisted = _examine_rights(objects, run) if namespace is None else ([], [])
     findings += outdated
     unreadable += unlisted
-    for check in (_examine_isolation, examine_pod_security, examine_firewalls):
+    for check in (_examine_isolation, examine_pod_security, examine_firewalls, examine_monitoring):
         problems, unchecked = check(objects, run)
         findings += problems
         unreadable += unchecked

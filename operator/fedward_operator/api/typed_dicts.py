@@ -73,6 +73,8 @@ class FederatedJobStatusDict(TypedDict, total=False):
     planDigest: str
     jobUid: str
     attempt: int
+    repeated: RepeatedRoundDict
+    replacements: list[str]
     startTime: str
     completionTime: str
     round: int
@@ -129,6 +131,12 @@ class ModelInStatusDict(TypedDict, total=False):
     sha256: str
     score: float
     thresholds: dict[str, float]
+
+
+@final
+class RepeatedRoundDict(TypedDict, total=False):
+    round: int
+    count: int
 
 
 @final
@@ -228,6 +236,7 @@ class SiteJobStatusDict(TypedDict, total=False):
     stalledSince: str
     queuePosition: int
     restarts: int
+    replacements: list[str]
     retry: str
     requeued: RequeuedDict
     conditions: list[ConditionDict]

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import (
     quorum_of,
 )
+from fedward_operator.api.typed_dicts import RepeatedRoundDict
 from fedward_operator.conditions import find
 from fedward_operator.hub.observed import ENDED, Decision, Observed, PlanNotes, Stage, Tracker
 from fedward_operator.hub.status import (
@@ -17,7 +20,8 @@ from fedward_operator.hub.status import (
     is_tracking_settled,
     tracked_condition,
 )
-from fedward_operator.pods import JobView, Problem, diagnose, find_stranded, replacement_in_s
+from fedward_operator.pods import JobView, Problem, diagnose, find_stranded
+from fedward_operator.replacements import Replacement, plan_replacement
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.reasons import Reason
 from fedward_protocol.rpc import FINAL_STATES
@@ -62,18 +66,31 @@ def decide(seen: Observed) -> Decision:
         again_s = min(max((seen.now - since).total_seconds(), 1.0), _MAX_RETRY_PLAN_S)
         return Decision(Stage.UNPLANNED, attempt, seen.unplanned, again_s=again_s)
     repeats = _has_readmitted_site(seen)
-    if seen.aggregator is not None and seen.aggregator.ended and _replacement_in_s(seen) is None:
+    repeated = None
+    if seen.aggregator is not None and seen.aggregator.ended and _replacement(seen) is None:
         ended = _ended(seen, seen.aggregator)
         reason = ended.why.reason if ended.why else None
-        has_lost_masks = reason == Reason.MASKS_LOST and seen.aggregator.attempt <= seen.spec.backoff_limit
-        repeats = has_lost_masks or (reason == Reason.OLD_ATTEMPT and _is_restored(seen))
+        repeated = _repeat_round(seen) if reason == Reason.MASKS_LOST else None
+        repeats = repeated is not None or (reason == Reason.OLD_ATTEMPT and _is_restored(seen))
         if not repeats:
             return ended
     if seen.spec.suspend:
         why = Problem(reasons.SUSPENDED, "spec.suspend is true; set it to false to resume from the last checkpoint")
         return Decision(Stage.SUSPENDED, attempt, why)
     reached = _attempt_reached(seen, attempt)
-    return _run(seen, reached, resumes=repeats or reached > attempt or conditions.holds(before, "Suspended"))
+    resumes = repeats or reached > attempt or conditions.holds(before, "Suspended")
+    return replace(_run(seen, reached, resumes=resumes), repeated=repeated)
+
+
+def _repeat_round(seen: Observed) -> RepeatedRoundDict | None:
+    """Count another repetition of the round that has lost its masks; return None if it has had too many.
+
+    Each round may be repeated at least once, because a drain can cause the loss.
+    """
+    before = seen.status.get("repeated", {"round": 0, "count": 0})
+    current = max(before["round"], seen.status.get("round", 0), seen.progress.round if seen.progress else 0)
+    count = before["count"] + 1 if current == before["round"] else 1
+    return {"round": current, "count": count} if count <= max(seen.spec.backoff_limit, 1) else None
 
 
 def _has_readmitted_site(seen: Observed) -> bool:
@@ -113,14 +130,8 @@ def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
         return Decision(Stage.FAILED, next_attempt, Problem(reasons.DEADLINE_EXCEEDED, text))
     if seen.aggregator is None and started is None and (missing := _missing_sites(seen)) is not None:
         return Decision(Stage.WAITING, next_attempt if resumes else attempt, missing)
-    if not resumes and (left_s := _replacement_in_s(seen)) is not None:
-        restarted = Problem(
-            reasons.NODE_RESTARTED, "the aggregator's node restarted or did not admit it; a new one follows"
-        )
-        replaces = seen.aggregator if left_s <= 0 else None
-        return Decision(
-            Stage.RUNNING, next_attempt, seen.refused or restarted, again_s=max(left_s, 1.0), replaces=replaces
-        )
+    if not resumes and (planned := _replacement(seen)) is not None:
+        return _after_node_restart(seen, next_attempt, planned)
     # The pod of a replaced Job ends with an error code, which is no problem.
     current = seen.aggregator.uid if seen.aggregator else ""
     pods = [pod for pod in seen.pods if pod.controller in ("", current)]
@@ -131,10 +142,25 @@ def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
     return Decision(Stage.RUNNING, next_attempt, why or _empty_volume(seen), again_s=again_s, replaces=replaces)
 
 
-def _replacement_in_s(seen: Observed) -> float | None:
+def _replacement(seen: Observed) -> Replacement | Problem | None:
     if seen.aggregator is None:
         return None
-    return replacement_in_s(seen.aggregator, seen.pods, seen.spec.backoff_limit, seen.now)
+    history = seen.status.get("replacements", ())
+    return plan_replacement(seen.aggregator, seen.pods, seen.spec.backoff_limit, history, seen.now)
+
+
+def _after_node_restart(seen: Observed, attempt: int, planned: Replacement | Problem) -> Decision:
+    if isinstance(planned, Problem):
+        return Decision(Stage.FAILED, attempt, planned)
+    why = Problem(reasons.NODE_RESTARTED, "the aggregator's node restarted or did not admit it; a new one follows")
+    return Decision(
+        Stage.RUNNING,
+        attempt,
+        seen.refused or why,
+        again_s=max(planned.in_s, 1.0),
+        replaces=seen.aggregator if planned.in_s <= 0 else None,
+        replacements=planned.history,
+    )
 
 
 def _drops_first_model(seen: Observed) -> bool:
@@ -167,7 +193,7 @@ def _ended(seen: Observed, job: JobView) -> Decision:
     progress = seen.progress
     if job.complete:
         message = "every round is trained" if seen.rounds else "the model is evaluated"
-        text = progress.ended_early if progress and progress.ended_early else message
+        text = seen.early_end.ended_early if seen.early_end else message
         return Decision(Stage.COMPLETED, job.attempt, Problem(reasons.COMPLETED, text))
     if progress is not None and progress.HasField("failure"):
         return Decision(Stage.FAILED, job.attempt, Problem(progress.failure.reason, progress.failure.message))

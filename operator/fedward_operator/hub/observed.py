@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 
+from google.protobuf.json_format import Parse, ParseError
+
 from fedward_operator.api.job import (
     FederatedJobSpec,
 )
-from fedward_operator.api.typed_dicts import ChoiceInStatusDict, DataWarningInStatusDict, FederatedJobStatusDict
+from fedward_operator.api.typed_dicts import (
+    ChoiceInStatusDict,
+    DataWarningInStatusDict,
+    FederatedJobStatusDict,
+    RepeatedRoundDict,
+)
 from fedward_operator.conditions import find
 from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubSiteJobView
@@ -104,6 +112,16 @@ class Observed:
         return frozenset(site.name for site in reported if site.reason == Reason.SITE_REVOKED)
 
     @property
+    def early_end(self) -> pb.JobStatus | None:
+        """The last round and the reason, if training has ended early. They are also in the aggregator's ended pod."""
+        reports = [self.progress] if self.progress else []
+        for pod in self.pods:
+            if pod.report:
+                with suppress(ParseError):
+                    reports.append(Parse(pod.report, pb.JobStatus(), ignore_unknown_fields=True))
+        return next((each for each in reports if each.ended_early), None)
+
+    @property
     def notes(self) -> PlanNotes:
         checked = find(self.status.get("conditions") or (), "DatasetsValid")
         warnings = checked.get("message", "") if checked else None
@@ -131,6 +149,7 @@ class Decision:
         expired: delete the job.
         again_s: the seconds after which to reconcile again, if nothing changes before.
         replaces: the aggregator's Job to delete. Its successor continues the same attempt from the journal.
+        replacements, repeated: new values for these fields of the status.
     """
 
     stage: Stage
@@ -140,3 +159,5 @@ class Decision:
     expired: bool = False
     again_s: float | None = None
     replaces: JobView | None = None
+    replacements: tuple[str, ...] = ()
+    repeated: RepeatedRoundDict | None = None

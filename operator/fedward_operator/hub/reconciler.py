@@ -112,8 +112,9 @@ class HubReconciler:
             await self._client.delete(kinds.FEDERATED_JOB, *owner.key, uid=owner.object_uid)
             return None
         digest = None if isinstance(plan, Problem) else plan.digest
-        if decision.attempt > status.get("attempt", 0) > 0 or (digest and not status.get("planDigest")):
-            # Record a plan, which makes the spec immutable, and an attempt before anything of them exists.
+        is_uncounted = not set(decision.replacements) <= set(status.get("replacements", ()))
+        if decision.attempt > status.get("attempt", 0) > 0 or (digest and not status.get("planDigest")) or is_uncounted:
+            # Record a plan, which makes the spec immutable, an attempt and a replacement before acting on them.
             started = build_status(seen, decision, digest)
             await self._writer.write(owner.metadata, status, started)
         standing = standing_of(seen) if decision.stage is Stage.RUNNING else Standing()

@@ -129,8 +129,8 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     metrics = (_shown(progress.metrics, seen.spec, MOST_JOB_METRICS) if progress else before.get("metrics")) or None
     completed_before = conditions.holds(before.get("conditions") or (), "Completed")
     current_round = progress.round if progress and not completed_before else before.get("round", 0)
-    if stage is Stage.COMPLETED and not completed_before and not (progress and progress.ended_early):
-        current_round = seen.rounds  # the last report may have been missed
+    if stage is Stage.COMPLETED and not completed_before:
+        current_round = seen.early_end.round if seen.early_end else seen.rounds  # the last report may have been missed
     start_time = before.get("startTime")
     if stage is Stage.RUNNING:
         start_time = start_time or conditions.show_time(seen.now)
@@ -144,6 +144,8 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "planDigest": plan_digest,
         "jobUid": before.get("jobUid"),
         "attempt": decision.attempt,
+        "repeated": decision.repeated or before.get("repeated"),
+        "replacements": decision.replacements or (None if stage is Stage.SUSPENDED else before.get("replacements")),
         "startTime": start_time,
         "completionTime": before.get("completionTime") or (conditions.show_time(seen.now) if stage in ENDED else None),
         "round": current_round,

@@ -10,7 +10,8 @@ from enum import Enum
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.typed_dicts import ConditionDict, SiteJobStatusDict
-from fedward_operator.pods import JobView, PodView, Problem, diagnose, replacement_in_s
+from fedward_operator.pods import JobView, PodView, Problem, diagnose
+from fedward_operator.replacements import plan_replacement
 from fedward_operator.site.admission import (
     Admission,
     Admitted,
@@ -82,6 +83,7 @@ class SiteJobDecision:
     again_s: float | None = None
     replaces_trainer: bool = False
     restarts: int = 0
+    replacements: tuple[str, ...] = ()
 
 
 def decide(seen: ObservedSiteJob) -> SiteJobDecision:
@@ -153,9 +155,8 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
         why = Problem(reasons.RESTARTING, "the training program kept failing; a fresh pod follows")
         is_counted = restarts_of(seen.status, seen.spec.attempt) > job.restarts
         return SiteJobDecision(SiteJobStage.WAITING, why, replaces_trainer=is_counted, restarts=job.restarts + 1)
-    if (left_s := replacement_in_s(job, pods, seen.spec.backoff_limit, seen.now)) is not None:
-        why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or did not admit it; a new trainer follows")
-        return SiteJobDecision(SiteJobStage.WAITING, why, max(left_s, 1.0), replaces_trainer=left_s <= 0)
+    if (decision := _after_node_restart(seen, job)) is not None:
+        return decision
     problem = diagnose(seen.pods, seen.not_created)
     reason, message = job.failed
     if reason == reasons.POD_FAILURE_POLICY:
@@ -163,6 +164,18 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
     return SiteJobDecision(
         SiteJobStage.FAILED, Problem(reason or reasons.BACKOFF_LIMIT_EXCEEDED, problem.message if problem else message)
     )
+
+
+def _after_node_restart(seen: ObservedSiteJob, job: JobView) -> SiteJobDecision | None:
+    history = seen.status.get("replacements", ())
+    planned = plan_replacement(job, seen.pods, seen.spec.backoff_limit, history, seen.now)
+    if planned is None:
+        return None
+    if isinstance(planned, Problem):
+        return SiteJobDecision(SiteJobStage.FAILED, planned)
+    why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or did not admit it; a new trainer follows")
+    is_due = planned.in_s <= 0
+    return SiteJobDecision(SiteJobStage.WAITING, why, max(planned.in_s, 1.0), is_due, replacements=planned.history)
 
 
 def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJobDecision | None:

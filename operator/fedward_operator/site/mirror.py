@@ -21,6 +21,7 @@ _FIXED_SENTENCES = (
     reasons.COMPLETED,
     reasons.NODE_RESTARTED,
     reasons.EVICTED_TOO_OFTEN,
+    reasons.RESTARTED_TOO_OFTEN,
     reasons.QUEUED,
     reasons.RESTARTING,
 )

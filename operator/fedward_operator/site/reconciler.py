@@ -19,7 +19,7 @@ from fedward_operator.api.typed_dicts import SiteJobStatusDict
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
-from fedward_operator.pods import Problem, explain_refusal, find_stranded, with_events
+from fedward_operator.pods import JobView, Problem, explain_refusal, find_stranded, with_events
 from fedward_operator.site import resources
 from fedward_operator.site.admission import (
     Admission,
@@ -114,7 +114,7 @@ class SiteJobReconciler:
         seen = self._observe(job, spec, policy)
         decision = decide(seen)
         if decision.replaces_trainer and seen.trainer is not None:
-            await self._client.delete(kinds.JOB, seen.trainer.namespace, seen.trainer.name, seen.trainer.uid)
+            await self._delete_once_counted(seen.trainer, decision, job.status)
         elif policy is not None and isinstance(seen.verdict, Admitted) and decision.stage is SiteJobStage.RUNNING:
             may_start = seen.stranded is None or seen.may_replace
             refused = await self._run(job, spec, policy, seen.verdict, may_start=may_start)
@@ -143,6 +143,13 @@ class SiteJobReconciler:
             retry_s = (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
         timers_s = [each for each in (delayed_s, decision.again_s, retry_s, terms_s, expiry_s) if each is not None]
         return min([*timers_s, *self._deadlines_s(name, status)], default=None)
+
+    async def _delete_once_counted(
+        self, trainer: JobView, decision: SiteJobDecision, status: SiteJobStatusDict
+    ) -> None:
+        """Delete a trainer that is to be replaced, but only once the SiteJob's status counts the replacement."""
+        if set(decision.replacements) <= set(status.get("replacements", ())):
+            await self._client.delete(kinds.JOB, trainer.namespace, trainer.name, trainer.uid)
 
     async def _expire(
         self, job: SiteJobView, seen: ObservedSiteJob, stage: SiteJobStage, policy: SitePolicySpec | None
@@ -190,6 +197,7 @@ class SiteJobReconciler:
             status["conditions"] = [each for each in job.status["conditions"] if each["type"] != "Failed"]
             status["state"] = reasons.STARTING
             status.pop("restarts", None)
+            status.pop("replacements", None)
         await self._writer.write(about, job.status, status)
 
     def _deadlines_s(self, name: str, status: SiteJobStatusDict) -> list[float]:

@@ -25,7 +25,7 @@ SOURCES = [
     *(path for path in sorted(OPERATOR.rglob("*.py")) if path.name != "reasons.py"),
     *(
         ROOT / "cli/fedward_cli/cluster" / name
-        for name in ("approvals.py", "firewall.py", "live_policy.py", "pod_security.py")
+        for name in ("approvals.py", "firewall.py", "live_policy.py", "pod_security.py", "prometheus.py")
     ),
 ]
 """Modules that create conditions, refusals and findings."""

@@ -1282,6 +1282,28 @@ spec:
                 description: Rises each time the job resumes
                 default: 0
                 minimum: 0
+              repeated:
+                type: object
+                description: The last round that lost its masks
+                required:
+                - round
+                - count
+                properties:
+                  round:
+                    type: integer
+                    description: Its number
+                    minimum: 0
+                  count:
+                    type: integer
+                    description: How often it was repeated
+                    minimum: 1
+              replacements:
+                type: array
+                description: Creation times of the aggregators that were replaced after restarts of a node
+                maxItems: 64
+                items:
+                  type: string
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               startTime:
                 type: string
                 description: When the job started or resumed

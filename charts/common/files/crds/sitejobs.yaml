@@ -303,6 +303,13 @@ spec:
                 type: integer
                 description: Fresh pods for a program that kept failing
                 minimum: 1
+              replacements:
+                type: array
+                description: Creation times of the trainers that were replaced after restarts of a node
+                maxItems: 64
+                items:
+                  type: string
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               retry:
                 type: string
                 description: Last handled value of the annotation fedward.io/retry

@@ -86,6 +86,9 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
     stalled_since: Timestamp | None = Field(None, description="Since when the job has a slot and no running trainer")
     queue_position: int | None = Field(None, ge=1, description="Its place among the jobs that wait for a slot")
     restarts: int | None = Field(None, ge=1, description="Fresh pods for a program that kept failing")
+    replacements: tuple[Timestamp, ...] | None = Field(
+        None, max_length=64, description="Creation times of the trainers that were replaced after restarts of a node"
+    )
     retry: str | None = Field(None, max_length=256, description="Last handled value of the annotation fedward.io/retry")
     requeued: Requeued | None = Field(None, description="Set from a failed start until the trainer runs")
     conditions: Conditions = ()

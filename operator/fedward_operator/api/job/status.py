@@ -73,6 +73,13 @@ class DataWarningInStatus(Resource):
     count: int | None = Field(None, ge=0, description="Sum of their counts; a difference between sites has none")
 
 
+class RepeatedRound(Resource):
+    """A round of secure aggregation that was repeated because its masks were lost."""
+
+    round: int = Field(ge=0, description="Its number")
+    count: int = Field(ge=1, description="How often it was repeated")
+
+
 class FederatedJobStatus(Resource):
     """Status of a FederatedJob."""
 
@@ -80,6 +87,10 @@ class FederatedJobStatus(Resource):
     plan_digest: Sha256 | None = Field(None, description="SHA-256 of the plan; once set, spec is immutable")
     job_uid: str | None = Field(None, max_length=64, description="Of a restored job: the uid that is in its plan")
     attempt: int = Field(0, ge=0, description="Rises each time the job resumes")
+    repeated: RepeatedRound | None = Field(None, description="The last round that lost its masks")
+    replacements: tuple[Timestamp, ...] | None = Field(
+        None, max_length=64, description="Creation times of the aggregators that were replaced after restarts of a node"
+    )
     start_time: Timestamp | None = Field(None, description="When the job started or resumed")
     completion_time: Timestamp | None = Field(None, description="When the job completed or failed")
     round: int = Field(0, ge=0, description="Current round")

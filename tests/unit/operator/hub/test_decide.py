@@ -85,11 +85,6 @@ COMPLETES = {
 }
 FAILS = {
     "with the aggregator's reason": (observed(RUNNING, **QUORUM_LOST), 1, "QuorumLost"),
-    "masks lost in every attempt": (
-        observed(RUNNING, **{**MASKS_LOST, "aggregator": aggregator(4, failed=("PodFailurePolicy", "exit code 3"))}),
-        4,
-        "MasksLost",
-    ),
     "too often": (observed(RUNNING, aggregator=aggregator(failed=OFTEN)), 1, "BackoffLimitExceeded"),
     "without a reason": (observed(RUNNING, aggregator=aggregator(failed=("", ""))), 1, "BackoffLimitExceeded"),
     "failed, then suspended": (observed(RUNNING, spec=SUSPEND, aggregator=aggregator(failed=OFTEN)), 1, OFTEN[0]),
@@ -202,3 +197,23 @@ def test_a_job_resumed_without_sites_waits_and_starts_a_new_attempt():
     job.after(10, connected=connected())
 
     assert (job.decision.stage, job.decision.attempt) == (Stage.RUNNING, 2)
+
+
+@pytest.mark.parametrize("suspensions", [0, 5])
+@pytest.mark.parametrize(
+    ("limit", "rounds", "survived"),
+    [(3, [2, 2, 2, 2], 3), (1, [2, 3, 4, 5, 5], 4), (0, [2, 3, 3], 2)],
+)
+def test_only_masks_lost_in_one_round_use_up_its_retries(suspensions, limit, rounds, survived):
+    job = SimulatedJob().started()
+    for _ in range(suspensions):
+        job.after(10, spec=SUSPEND).after(10)
+    stages = []
+    for number in rounds:
+        attempt = job.after(10).status["attempt"]
+        failed = aggregator(attempt, failed=("PodFailurePolicy", "exit code 3"))
+        reported = progress("Failed", number, attempt, failure=("MasksLost", "2 sites are left"))
+        stages.append(job.after(10, spec=spec(backoffLimit=limit), aggregator=failed, progress=reported).decision.stage)
+
+    assert stages == [Stage.RUNNING] * survived + [Stage.FAILED]
+    assert job.condition("Failed") == ("True", "MasksLost")

@@ -105,3 +105,32 @@ def test_a_secure_job_keeps_its_slots_while_a_pool_adds_a_node():
         waiting = progress("Waiting", east="Absent")
         job.after(60 * minutes, spec=secure, aggregator=JOB, pods=[READY], site_jobs=parts, progress=waiting)
         assert {turn.demand for turn in standing_of(job.seen).turns.values()} == {demand}
+
+
+@pytest.mark.parametrize(("life_s", "replaced", "reason"), [(5, 20, "RestartedTooOften"), (7200, 40, "NotFailed")])
+def test_an_aggregator_is_replaced_at_most_twenty_times_a_day(life_s, replaced, reason):
+    job = SimulatedJob().started()
+    began, count = job.now, 0
+    for _ in range(40):
+        exhausted = replace(JOB, failed=("BackoffLimitExceeded", ""), failures=4, created=f"{job.now:%FT%TZ}")
+        facts = {"aggregator": exhausted, "pods": [failed(containerStatuses=[terminated(143)])] * 4}
+        job.after(life_s, **facts)
+        count += job.after(job.decision.again_s or 0, **facts).decision.replaces is exhausted
+        job.after(1)
+    assert (count, job.condition("Failed")[1]) == (replaced, reason)
+    assert (job.now - began).total_seconds() > 3 * 3600, "a node has hours to recover"
+
+
+def test_a_job_that_spent_budgets_have_ended_waits_for_no_repair():
+    spent = (site_job(site, state="Failed", reason="BudgetSpent") for site in ("east", "north"))
+    facts = {"aggregator": JOB, "pods": [READY], "site_jobs": site_jobs(*spent)}
+    job = SimulatedJob().started()
+    assert job.after(1, progress=progress(), **facts).status["state"] == "WaitingForRepair"
+    assert job.after(1, progress=progress("Evaluating"), **facts).status["state"] == "Evaluating"
+
+
+@pytest.mark.parametrize(("message", "shown"), [('{"round": 3, "endedEarly": "spent"}', "3/5"), ("no JSON", "5/5")])
+def test_an_early_end_is_shown_although_the_operator_missed_the_last_report(message, shown):
+    ended = pod("Succeeded", containerStatuses=[{"state": {"terminated": {"exitCode": 0, "message": message}}}])
+    job = SimulatedJob().started().after(600, aggregator=aggregator(complete=True), pods=[ended]).after(1)
+    assert (job.status["progress"], job.decision.why.message == "spent") == (shown, shown == "3/5")

@@ -365,3 +365,16 @@ EXHAUSTED = replace(JOB, failed=("BackoffLimitExceeded", ""), failures=4, create
 def test_exhausting_a_node_counts_against_a_trainer_and_a_reboot_does_not(job, pods, stage, is_replaced):
     decision = decide(replace(SEEN, trainer=job, pods=pods))
     assert (decision.stage, decision.replaces_trainer) == (stage, is_replaced)
+
+
+def test_a_trainer_that_its_node_keeps_stopping_fails_after_twenty_replacements():
+    seen, states = replace(SEEN, pods=[REBOOTED] * 4), []
+    for _ in range(21):
+        trainer = replace(EXHAUSTED, created=f"{seen.now:%FT%TZ}")
+        for current in (JOB, trainer, trainer):
+            seen = replace(seen, trainer=current, now=seen.now + timedelta(minutes=10))
+            seen = replace(seen, status=status_of(seen))
+        states.append(seen.status["state"])
+    assert states == ["Waiting"] * 20 + ["Failed"]
+    assert decide(seen).reason.reason == "RestartedTooOften"
+    assert "replacements" not in status_for_hub(seen.status, 1)
