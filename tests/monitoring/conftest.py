@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,10 +15,12 @@ from tests.monitoring.exporters import Hospital, Hub, Job
 from tests.monitoring.grafana import Dashboard
 from tests.monitoring.prometheus import CHARTS, PROMETHEUS, Prometheus, metrics_page
 from tests.unit.operator.site.conftest import VOLUME, stored
+from tests.unit.operator.site.test_reconciler import SEEN, status_of
 from tests.unit.server.metrics.test_site_metrics import release
 
 from fedward_node.gateway.accounting import Cost
 from fedward_operator import naming
+from fedward_operator.site.admission import Pending
 from fedward_protocol.plan import JobIdentity
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
@@ -83,6 +86,7 @@ class History:
         self._restart()
         self._end()
         self._reuse_a_name()
+        self._wait_for_people()
 
     def open(self, dashboard: str, moment: str, **variables: str) -> Dashboard:
         return Dashboard(self.prometheus, dashboard, self.moments[moment], **variables)
@@ -171,6 +175,18 @@ class History:
         second.queue(1)
         del self._pods["again-1"]
         self._scrape("second of its name")
+
+    def _wait_for_people(self) -> None:
+        slow = Job(self.hub, "research", "slow", rounds={"count": 10}).start()
+        slow.now += 600 - 65  # so that the first round takes ten minutes
+        slow.train(*dice(0.1, 0.1, 0.1))
+        self.hub.now = slow.now
+        slow.submit("east")
+        slow.submit("south")
+        slow.reconcile()
+        self._pods["slow-1"] = slow.metrics.registry
+        self.hospital.set_status(**status_of(replace(SEEN, verdict=Pending("ApprovalPending", ""))))
+        self._scrape("north is late")
 
     def _scrape(self, moment: str) -> None:
         """Scrape the pods for two minutes."""

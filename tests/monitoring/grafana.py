@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from tests.monitoring.prometheus import Prometheus, Series, fill, read_dashboard
+from tests.monitoring.prometheus import Prometheus, Series, all_panels, fill, read_dashboard
 
 Shown = float | str
 _RANGE_S = 6 * 3600
@@ -25,6 +25,8 @@ class Dashboard:
         document = read_dashboard(name)
         self._prometheus, self._at = prometheus, at
         self.panels = {panel["title"]: panel for panel in document["panels"] if panel["type"] != "row"}
+        """The panels that are open at first."""
+        self.all_panels = {panel["title"]: panel for panel in all_panels(document)}
         self.options: dict[str, list[str]] = {}
         self._values: dict[str, str] = {}
         for variable in document["templating"]["list"]:
@@ -33,7 +35,7 @@ class Dashboard:
 
     def __getitem__(self, title: str) -> Any:
         """Return a panel's text for no value, a table's rows, or each name with its value or, in a graph, values."""
-        panel = self.panels[title]
+        panel = self.all_panels[title]
         defaults = panel["fieldConfig"]["defaults"]
         found = [(target, series) for target in panel["targets"] for series in self.query(target)]
         if panel["type"] == "table":

@@ -98,6 +98,11 @@ def read_dashboard(name: str) -> Any:
     return json.loads(path.read_text(encoding="utf-8"))
 
 
+def all_panels(dashboard: Mapping[str, Any]) -> list[Any]:
+    """List a dashboard's panels, including those of its folded rows."""
+    return [panel for each in dashboard["panels"] for panel in each.get("panels", [each])]
+
+
 def fill(query: str, variables: Mapping[str, str]) -> str:
     """Replace Grafana's variables."""
     return Template(query).substitute(variables, __rate_interval="2m", __range="6h")
@@ -105,7 +110,7 @@ def fill(query: str, variables: Mapping[str, str]) -> str:
 
 def queries(dashboard: str, **variables: str) -> list[tuple[str, str]]:
     """Return the panel title and the PromQL of each query in a dashboard."""
-    panels = read_dashboard(dashboard)["panels"]
+    panels = all_panels(read_dashboard(dashboard))
     return [
         (panel["title"], fill(target["expr"], variables)) for panel in panels for target in panel.get("targets", ())
     ]
@@ -127,5 +132,7 @@ def metrics_page(text: str) -> Iterator[str]:
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         Thread(target=server.serve_forever).start()
-        yield f"127.0.0.1:{server.server_port}"
-        server.shutdown()
+        try:
+            yield f"127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()

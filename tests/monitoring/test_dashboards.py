@@ -34,7 +34,7 @@ def test_every_query_has_data_at_some_moment(history, dashboard):
     variables = BRAIN if dashboard == "job" else {}
     opened = [history.open(dashboard, moment, **variables) for moment in ("training", "queued")]
     opened.append(history.open(dashboard, "ended", **CLASSIFIER if variables else {}))
-    panels = opened[0].panels.items()
+    panels = opened[0].all_panels.items()
     empty = {title for title, panel in panels for it in panel["targets"] if not any(each.query(it) for each in opened)}
     assert empty == ({"Alerts", "Firing alerts"} if dashboard == "federation" else set()), "rules run only now"
 
@@ -56,7 +56,7 @@ def test_a_firing_alert_is_shown_and_every_rule_can_be_evaluated(history):
 @pytest.mark.parametrize("dashboard", ["federation", "job", "site"])
 def test_without_metrics_no_panel_states_anything_about_the_present(history, dashboard):
     opened = history.open(dashboard, "nothing is scraped", **BRAIN if dashboard == "job" else {})
-    instant = [title for title, panel in opened.panels.items() if panel["targets"][0]["instant"]]
+    instant = [title for title, panel in opened.all_panels.items() if panel["targets"][0]["instant"]]
     stating = {title for title in instant if opened[title] not in NO_DATA}
     assert stating <= {"Refusals, last hour", WHOLE_DATA_SETS}, "these are about the past"
 
@@ -210,3 +210,22 @@ def test_versions_are_shown_while_they_are_scraped(history):
     site = history.open("site", "training")
     job = history.open("job", "training", **BRAIN)
     assert site["Gateway version"] == site["Operator version"] == job["Version"] not in NO_DATA
+
+
+def test_a_job_shows_who_holds_it_up_and_when_it_will_end(history):
+    job = history.open("job", "north is late", job_namespace="research", job_name="slow")
+    assert job["Waiting for"] == ["north"]
+    assert job["Time left"] == 9 * 600 - 120, "two minutes into the second of ten rounds"
+    assert history.open("job", "queued", **BRAIN)["Time left"] == "No data"
+
+
+@pytest.mark.parametrize("moment", ["ended", "long ended"])
+def test_a_finished_job_opens_with_its_result(history, moment):
+    job = history.open("job", moment, **BRAIN)
+    assert (job["Time left"], job["Waiting for"]) == ("ended", ["no site"])
+    assert [job["Score over time"][each][-1] for each in ("mean of all cases", "best mean")] == [0.7, 0.85]
+    assert {title for title in job.panels if job[title] in NO_DATA} <= {"Training loss", "Slowest sites"}
+
+
+def test_a_site_counts_the_jobs_that_await_approval(history):
+    assert [history.open("site", moment)["Awaiting approval"] for moment in ("queued", "north is late")] == [0, 1]

@@ -28,6 +28,16 @@ def test_states_have_their_colours_and_a_single_bar_has_its_name(path):
 def test_links_pass_no_variables_and_no_panel_covers_another(name):
     dashboard = read_dashboard(name)
     assert not any(link["includeVars"] for link in dashboard["links"]), "All is no namespace of a job"
-    boxes = [panel["gridPos"] for panel in dashboard["panels"]]
-    cells = [(box["x"] + x, box["y"] + y) for box in boxes for x in range(box["w"]) for y in range(box["h"])]
-    assert len(cells) == len(set(cells))
+    for group in (dashboard, *dashboard["panels"]):
+        boxes = [panel["gridPos"] for panel in group.get("panels", ())]
+        cells = [(box["x"] + x, box["y"] + y) for box in boxes for x in range(box["w"]) for y in range(box["h"])]
+        assert len(cells) == len(set(cells))
+
+
+@pytest.mark.parametrize("name", ["federation", "job", "site"])
+def test_a_dashboard_opens_with_the_learning_curve_and_about_a_dozen_panels(name):
+    panels = read_dashboard(name)["panels"]
+    first = min(panels, key=lambda panel: (panel["gridPos"]["y"], panel["gridPos"]["x"]))
+    assert (first["type"], first["title"].startswith("Score")) == ("timeseries", True)
+    assert sum(panel["type"] != "row" for panel in panels) <= 14
+    assert all(panel["collapsed"] for panel in panels if panel["type"] == "row")

@@ -23,7 +23,7 @@ RULES = [
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="no promtool: scripts/prepare_monitoring.sh")
-@pytest.mark.parametrize("side", ["hub", "site", "hourly"])
+@pytest.mark.parametrize("side", ["hub", "site", "hourly", "hourly_site"])
 def test_alerts_fire_when_they_should(side: str) -> None:
     done = subprocess.run(["promtool", "test", "rules", FOLDER / f"{side}_rules.yaml"], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -45,7 +45,7 @@ def test_every_metric_in_dashboards_and_alerts_exists() -> None:
     files = [*CHARTS.glob("*/dashboards/*.json"), *CHARTS.glob("*/rules/*.yaml"), *FOLDER.glob("*_rules.yaml")]
     used = {name for path in files for name in re.findall(r"\bfedward_[a-z_]+", path.read_text())}
     exported = set(re.findall(r"`(fedward_\w+)`", (DOCS / "metrics.md").read_text()))
-    assert {re.sub("_bucket$", "", name) for name in used} <= exported
+    assert {re.sub("(?<=_seconds)_(bucket|sum|count)$", "", name) for name in used} <= exported
 
 
 @pytest.mark.parametrize(

@@ -76,7 +76,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The aggregator of {{ $labels.job_namespace }}/{{ $labels.job_name }} failed {{ $value }} times
-      description: Kubernetes restarts the aggregator from its checkpoint until the backoffLimit of the job is reached.
+      description: Kubernetes restarts the aggregator from its checkpoint until the backoffLimit of the job is reached. After an eviction for lack of memory or disk, it does so without a limit.
       runbook_url: docs/reference/alerts.md#fedwardjobfailingrepeatedly
 
   - alert: FedwardJobFailed

@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. docs/reference/alerts.md has a runbook entry for each alert.
+# Every aggregation keeps the label namespace, so that a site gets no alert of another site in its cluster.
 groups:
 - name: fedward-site
   rules:
@@ -19,6 +20,35 @@ groups:
       summary: The gateway is disconnected from {{ $labels.job_namespace }}/{{ $labels.job_name }}
       description: A trainer is active, but the gateway cannot reach the aggregator. Updates are kept and sent later.
       runbook_url: docs/reference/alerts.md#fedwardgatewaydisconnected
+
+  - alert: FedwardApprovalPending
+    expr: max by (namespace, job_namespace, job_name, site) (fedward_operator_site_job_reason{reason="ApprovalPending"}) == 1
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} waits for your approval'
+      description: >-
+        The job does not run here until a person approves it. To see what it would do, run:
+        fedward review {{ $labels.job_namespace }}/{{ $labels.job_name }} -n {{ or $labels.namespace "NAMESPACE" }}
+      runbook_url: docs/reference/alerts.md#fedwardapprovalpending
+
+  - alert: FedwardTrainerFailed
+    # A failed SiteJob stays until its job is deleted, so it counts for one day only.
+    # The reasons that are left out mean that the hub has ended the job or its attempt.
+    expr: |-
+      max by (namespace, job_namespace, job_name, site, site_job, reason) (
+        fedward_operator_site_job_reason{state="Failed",reason!~"QuorumLost|MasksLost|DeadlineExceeded|Cancelled|OldAttempt"}
+      ) == 1
+        unless on (site, site_job) (
+          last_over_time(fedward_operator_site_job_reason{state="Failed"}[6h] offset 1d)
+            unless on (site, site_job) max_over_time(fedward_operator_site_job_reason{state!="Failed"}[1d])
+        )
+    labels: {severity: warning}
+    annotations:
+      summary: 'The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} has failed: {{ $labels.reason }}'
+      description: >-
+        The site takes no further part in the job until a person acts. To see the cause, run:
+        kubectl describe sjob {{ $labels.site_job }} -n {{ or $labels.namespace "NAMESPACE" }}
+      runbook_url: docs/reference/alerts.md#fedwardtrainerfailed
 
   - alert: FedwardTrainerStuck
     # Heartbeats continue while a training program hangs, so this looks at the processed cases.
@@ -49,12 +79,12 @@ groups:
     # A program that reports no cases does not report its stages either. The label stage names the largest other part.
     # Instead of `for`, which would start again whenever that label changes, most of the window must have been observed.
     expr: |-
-      topk by (job_namespace, job_name, site) (1,
-        sum by (job_namespace, job_name, site, stage) (rate(fedward_trainer_stage_seconds_total{stage!="train"}[2h]))
+      topk by (namespace, job_namespace, job_name, site) (1,
+        sum by (namespace, job_namespace, job_name, site, stage) (rate(fedward_trainer_stage_seconds_total{stage!="train"}[2h]))
       )
         and on (job_namespace, job_name, site)
-          sum by (job_namespace, job_name, site) (rate(fedward_trainer_stage_seconds_total{stage!="train"}[2h]))
-            / (sum by (job_namespace, job_name, site) (rate(fedward_trainer_stage_seconds_total[2h])) > 0.9) > 0.5
+          sum by (namespace, job_namespace, job_name, site) (rate(fedward_trainer_stage_seconds_total{stage!="train"}[2h]))
+            / (sum by (namespace, job_namespace, job_name, site) (rate(fedward_trainer_stage_seconds_total[2h])) > 0.9) > 0.5
         and on (job_namespace, job_name, site) increase(fedward_trainer_cases_total[2h]) > 0
         and on (job_namespace, job_name, site) fedward_gateway_attending == 1
     labels: {severity: warning}
@@ -70,7 +100,7 @@ groups:
       runbook_url: docs/reference/alerts.md#fedwardtrainermostlyidle
 
   - alert: FedwardTrainerNodeUnreachable
-    expr: max by (job_namespace, job_name, site) (fedward_operator_site_job_state{state="NodeUnreachable"}) == 1
+    expr: max by (namespace, job_namespace, job_name, site) (fedward_operator_site_job_state{state="NodeUnreachable"}) == 1
     for: 2m
     labels: {severity: warning}
     annotations:
@@ -81,7 +111,7 @@ groups:
   - alert: FedwardTrainerWaiting
     # A pool that scales from zero may take 15 minutes.
     expr: |-
-      max by (job_namespace, job_name, site, state) (
+      max by (namespace, job_namespace, job_name, site, state) (
         fedward_operator_site_job_state{state=~"Unschedulable|GpuUnschedulable|InsufficientCpu|InsufficientMemory|TaintNotTolerated|NodeUnavailable|VolumePending|VolumeNotAttached|VolumeNotMounted|ImagePullFailed|ContainerCannotStart|QuotaExceeded|AdmissionRefused|NotCreated"}
       ) == 1
     for: 15m
@@ -94,7 +124,7 @@ groups:
   - alert: FedwardGatewayRefusalsRising
     # FedwardGatewayDisconnected covers HubUnreachable. Without a valid job token, the job labels are empty.
     expr: |-
-      sum by (job_namespace, job_name, site, reason) (
+      sum by (namespace, job_namespace, job_name, site, reason) (
         last_over_time(fedward_gateway_refusals_total{reason!="HubUnreachable"}[6h]) unless last_over_time(fedward_gateway_refusals_total{reason!="HubUnreachable"}[6h] offset 6h)
         or round(increase(fedward_gateway_refusals_total{reason!="HubUnreachable"}[6h]))
       ) >= 3
@@ -109,10 +139,10 @@ groups:
     # The gateway's budgets count only without the operator's: it keeps those of data sets that the policy has dropped.
     expr: |-
       clamp_max(
-        (1e9 * (max by (site, dataset, unit) (last_over_time(fedward_gateway_unbounded[15m])) == 1)
-          or max by (site, dataset, unit) (last_over_time(fedward_gateway_spent_epsilon[15m])))
-        / (max by (site, dataset, unit) (fedward_operator_policy_budget_epsilon)
-          or on (site) max by (site, dataset, unit) (fedward_gateway_budget_epsilon)),
+        (1e9 * (max by (namespace, site, dataset, unit) (last_over_time(fedward_gateway_unbounded[15m])) == 1)
+          or max by (namespace, site, dataset, unit) (last_over_time(fedward_gateway_spent_epsilon[15m])))
+        / (max by (namespace, site, dataset, unit) (fedward_operator_policy_budget_epsilon)
+          or on (site) max by (namespace, site, dataset, unit) (fedward_gateway_budget_epsilon)),
       1) > 0.9
     labels: {severity: warning}
     annotations:
@@ -123,8 +153,8 @@ groups:
   - alert: FedwardLedgerBehind
     # If the audit log was restored too, only Prometheus remembers the ledger as it was.
     expr: |-
-      max by (site) (fedward_gateway_uncharged_rounds) > 0
-        or max by (site) (max_over_time(fedward_gateway_ledger_entries[7d])) - max by (site) (fedward_gateway_ledger_entries) > 0
+      max by (namespace, site) (fedward_gateway_uncharged_rounds) > 0
+        or max by (site) (max_over_time(fedward_gateway_ledger_entries[7d])) - on (site) group_right () max by (namespace, site) (fedward_gateway_ledger_entries) > 0
     labels: {severity: critical}
     annotations:
       summary: The privacy ledger has lost {{ $value }} entries
@@ -132,7 +162,7 @@ groups:
       runbook_url: docs/reference/alerts.md#fedwardledgerbehind
 
   - alert: FedwardGatewayClosed
-    expr: max by (site) (fedward_gateway_closed) == 1
+    expr: max by (namespace, site) (fedward_gateway_closed) == 1
     for: 10m
     labels: {severity: critical}
     annotations:
@@ -193,7 +223,7 @@ groups:
   - alert: FedwardSiteOperatorMissing
     # Names the site if its gateway is scraped.
     expr: |-
-      max by (site) (fedward_gateway_build_info) unless on (site) fedward_operator_build_info{role="site"}
+      max by (namespace, site) (fedward_gateway_build_info) unless on (site) fedward_operator_build_info{role="site"}
         or on () absent(fedward_operator_build_info{role="site"})
     for: 5m
     labels: {severity: warning}
@@ -205,7 +235,7 @@ groups:
   - alert: FedwardGatewayMissing
     # Names the site if its operator is scraped.
     expr: |-
-      max by (site) (fedward_operator_build_info{role="site"}) unless on (site) fedward_gateway_build_info
+      max by (namespace, site) (fedward_operator_build_info{role="site"}) unless on (site) fedward_gateway_build_info
         or on () absent(fedward_gateway_build_info)
     for: 5m
     labels: {severity: critical}
