@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from fedward_cli.folders.bundle_metadata import spatial_axes
+from fedward_cli.folders.markdown import escape_markdown
 from fedward_imaging.segmentation.specification import is_softmax, output_names
 from fedward_protocol.plan import Plan
 
@@ -68,8 +71,8 @@ def segmentation_readme(plan: Plan) -> str:
     return _START.format(name=plan.job.name) + _SEGMENTATION.format(
         axes="\n".join(f"{number}. {axis}" for number, axis in enumerate(spatial_axes(plan), 3)),
         layout=_PICTURES if len(plan.training.patch) == 2 else _VOLUMES,
-        channels=", ".join(plan.data.modalities),
-        outputs=", ".join(output_names(plan)),
+        channels=_names(plan.data.modalities),
+        outputs=_names(output_names(plan)),
         activation="softmax" if is_softmax(plan) else "sigmoid",
         patch=" × ".join(map(str, plan.training.patch)),
     )
@@ -77,6 +80,12 @@ def segmentation_readme(plan: Plan) -> str:
 
 def classifier_readme(plan: Plan) -> str:
     """Return the README of a classifier's bundle."""
-    targets = (f"- {target.name}: {', '.join(target.classes or ())}" for target in plan.data.targets or ())
-    details = _CLASSIFIER.format(channels=", ".join(plan.data.modalities), targets="\n".join(targets))
+    targets = (
+        f"- {escape_markdown(target.name)}: {_names(target.classes or ())}" for target in plan.data.targets or ()
+    )
+    details = _CLASSIFIER.format(channels=_names(plan.data.modalities), targets="\n".join(targets))
     return _START.format(name=plan.job.name) + details
+
+
+def _names(names: Iterable[str]) -> str:
+    return ", ".join(map(escape_markdown, names))

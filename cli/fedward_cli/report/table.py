@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.errors import printable
+from fedward_cli.folders.markdown import escape_markdown as escape_markdown
 
 UNKNOWN = "–"
 
@@ -40,8 +40,3 @@ class Table:
         """Drop the columns in which nothing is known."""
         kept = [index for index in range(len(self.header)) if any(row[index] not in ("", UNKNOWN) for row in self.rows)]
         return Table([self.header[index] for index in kept], [[row[index] for index in kept] for row in self.rows])
-
-
-def escape_markdown(text: str) -> str:
-    """Return text on one line that Markdown shows as it is."""
-    return re.sub(r"[\\`*\[\]<>|&]|\b_|_\b", r"\\\g<0>", " ".join(text.split()))
