@@ -50,8 +50,20 @@ def read_sheets(path: Path) -> list[Sheet]:
 
 def _rows(sheet: Any) -> Sheet:
     sheet.reset_dimensions()  # some programs declare too few rows
-    rows = ((number, list(map(_text, cells))) for number, cells in enumerate(sheet.iter_rows(values_only=True), 1))
+    rows = ((number, _texts(cells)) for number, cells in enumerate(sheet.iter_rows(values_only=True), 1))
     return [(number, cells) for number, cells in rows if any(cells)]
+
+
+def _texts(cells: tuple[object, ...]) -> list[str]:
+    """Return a row up to its last value. One formatted cell can add 16,000 empty ones to it."""
+    left = len(cells) - cells.count(None)
+    texts = []
+    for cell in cells:
+        if not left:
+            break
+        texts.append(_text(cell))
+        left -= cell is not None
+    return texts
 
 
 def _text(value: object) -> str:
