@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,8 +15,10 @@ from fedward_cli.prediction.dicom_inputs import DicomCase, find_dicom
 from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
 from fedward_cli.prediction.log import Log
-from fedward_cli.prediction.output import Output
+from fedward_cli.prediction.output import COLUMNS, LabelMaps, volume_rows
 from fedward_cli.prediction.page import OutlinesPage
+from fedward_cli.prediction.results import Prediction
+from fedward_cli.prediction.writer import Writer, settings_of
 from fedward_imaging.datasets.cases import Case, Unused
 from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs
 from fedward_imaging.datasets.discovery.unlabelled import find_scans, with_distinct_names, with_incomplete_scans
@@ -24,6 +27,7 @@ from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.outlines import views_of
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.spreadsheets import csv_text
 
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Predictor
@@ -94,7 +98,9 @@ def predict_all(
     cases = found.cases
     if rtstruct and not any(isinstance(case, DicomCase) for case in cases):
         raise InputError("--rtstruct: needs the scans as DICOM, and the inputs have none; give their export")
-    output = Output(out, cases, overwrite=overwrite, rtstruct=rtstruct)
+    output = LabelMaps(out, cases, rtstruct=rtstruct)
+    settings = settings_of(model, rules, labels.values, rtstruct)
+    writer = Writer(output.table, output.page, cases, settings, overwrite=overwrite, files_of=output.files_of)
     log = log or Log()
     channels = wanted_channels(model.plan.data)
     for warning in labels.warnings:
@@ -102,17 +108,17 @@ def predict_all(
     found.show(log, channels)
     predictor = _load(model, labels, log)
     algorithm = identify(model.weights)
-    output.begin()
 
     page = OutlinesPage(channels, labels.data.region_names)
-    for case in log.with_progress(cases, predictor.device.type):
-        _predict(predictor, algorithm, case, output, page, log)
+    predict_one = partial(_predict, predictor, algorithm, output, page)
+    scans = writer.predict(predict_one, page, log, predictor.device.type, predictor.assumptions)
 
     are_synthetic = all(map(is_synthetic, inputs))
     values = show_values(labels.values)
     facts = {"files": found.files, "channels": ", ".join(channels), "label values": f"{values} (from {labels.source})"}
     warnings = [*labels.warnings, *predictor.assumptions, *found.omissions]
     page.write(output.page, facts, warnings, predictor.gaps, is_synthetic=are_synthetic)
+    writer.finish(csv_text([COLUMNS, *volume_rows(scans)]))
 
     for assumption in predictor.assumptions:
         log.note(assumption)
@@ -163,28 +169,13 @@ def _load(model: TrainedModel, labels: Labels, log: Log) -> Predictor:
 
 
 def _predict(
-    predictor: Predictor, algorithm: Algorithm, case: Case, output: Output, page: OutlinesPage, log: Log
-) -> None:
-    """Segment one scan, and add its results or the cause of its failure to `output`, `page` and `log`."""
-    try:
-        if isinstance(case, DicomCase):
-            prediction = predict_series(predictor, case, algorithm, output.seg_of(case), output.rtstruct_of(case))
-        else:
-            prediction = predictor.predict(case)
-        result = output.add(case, prediction)
-    except Exception as error:  # noqa: BLE001 - torch and MONAI raise anything, and the other scans must go on
-        cause = cause_of(error)
-        output.add_failure(case, cause)
-        page.add_failure(case.name, cause)
-        log.add_failure(case, cause)
-        return
+    predictor: Predictor, algorithm: Algorithm, output: LabelMaps, page: OutlinesPage, case: Case
+) -> Prediction:
+    """Segment one scan, and add its results to `output` and `page`."""
+    if isinstance(case, DicomCase):
+        prediction = predict_series(predictor, case, algorithm, output.seg_of(case), output.rtstruct_of(case))
+    else:
+        prediction = predictor.predict(case)
+    result = output.add(case, prediction)
     page.add(case.name, prediction)
-    log.add(result)
-
-
-def cause_of(error: BaseException) -> str:
-    """Return the first line of an exception's message, after unwrapping the RuntimeErrors that MONAI adds."""
-    # MONAI wraps an error in others that only name the transform.
-    while isinstance(error, RuntimeError) and error.__cause__ is not None:
-        error = error.__cause__
-    return str(error).partition("\n")[0] or type(error).__name__
+    return result

@@ -12,17 +12,17 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.synthetic import is_synthetic
 from fedward_cli.folders.trained_model import TrainedModel
 from fedward_cli.prediction import results
-from fedward_cli.prediction.batch import cause_of, find_inputs
+from fedward_cli.prediction.batch import find_inputs
 from fedward_cli.prediction.classification_page import PAGE, HeatMapsPage
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.dicom_results import as_files
 from fedward_cli.prediction.log import Log
 from fedward_cli.prediction.options import Options
-from fedward_cli.prediction.output import first_file
+from fedward_cli.prediction.output import SCRATCH_PREFIX, first_file, note_of
+from fedward_cli.prediction.writer import Writer, settings_of
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.unlabelled import with_distinct_names
 from fedward_protocol import classifier
-from fedward_protocol.files import replacing
 from fedward_protocol.plan import Target
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.spreadsheets import exact_csv_text
@@ -42,6 +42,8 @@ def predict(model: TrainedModel, options: Options) -> bool:
     table = _check_options(options)
     found = find_inputs(model, options.inputs, options.rules)
     cases = _named_after_files(found.cases)
+    page_file = options.out / PAGE
+    writer = Writer(table, page_file, cases, settings_of(model, options.rules), overwrite=options.overwrite)
     log = options.log
     rules = list(_decision_rules(model))
     for line in rules:
@@ -50,29 +52,18 @@ def predict(model: TrainedModel, options: Options) -> bool:
     predictor = _load(model, log)
 
     targets = model.plan.data.targets or ()
-    header = ["case", *_columns(targets), "scan", "note"]
-    options.out.mkdir(parents=True, exist_ok=True)
-    table.unlink(missing_ok=True)  # an interrupted call must not leave the results of another model
-    page_file = options.out / PAGE
-    page_file.unlink(missing_ok=True)
     page = HeatMapsPage(predictor, model.plan.data, model.thresholds)
-    with replacing(table) as file:
-        file.write(_encoded(header))
-        for case in log.with_progress(cases, predictor.device.type):
-            try:
-                prediction = _predict(predictor, case, options.out)
-                page.add(case.name, prediction)
-            except Exception as error:  # noqa: BLE001 - torch raises anything, and the other scans must go on
-                log.add_failure(case, cause_of(error))
-                page.add_failure(case.name, cause_of(error))
-                empty = [None] * (len(header) - 3)
-                file.write(_encoded([case.name, *empty, first_file(case), f"failed: {cause_of(error)}"]))
-                continue
-            file.write(_encoded([case.name, *_cells(prediction), first_file(case), ". ".join(prediction.warnings)]))
-            log.add(_result(case, prediction, targets))
+
+    def predict_one(case: Case) -> results.Prediction:
+        prediction = _predict(predictor, case, options.out)
+        page.add(case.name, prediction)
+        return _result(case, prediction, targets)
+
+    scans = writer.predict(predict_one, page, log, predictor.device.type, [])
     are_synthetic = all(map(is_synthetic, options.inputs))
     facts = {"files": found.files, "channels": ", ".join(model.plan.data.modalities), "decision": ". ".join(rules)}
     page.write(page_file, facts, found.omissions, predictor.gaps, is_synthetic=are_synthetic)
+    writer.finish(exact_csv_text(_rows(scans, targets)))
     log.say(f"classified {log.written} of {len(cases)} scans, for research only: {table}")
     for gap in predictor.gaps if log.written else ():
         log.note(gap)
@@ -90,10 +81,7 @@ def _check_options(options: Options) -> Path:
         raise InputError(f"{unusable[0]}: applies to segmentation, and this model classifies; leave it out")
     if options.out.exists() and not options.out.is_dir():
         raise InputError(f"--out {options.out}: is a file; name a folder")
-    table = options.out / TABLE
-    if table.exists() and not options.overwrite:
-        raise InputError(f"{table}: exists already; choose another --out, or add --overwrite")
-    return table
+    return options.out / TABLE
 
 
 def _named_after_files(cases: Sequence[Case]) -> list[Case]:
@@ -131,7 +119,7 @@ def _load(model: TrainedModel, log: Log) -> Predictor:
 def _predict(predictor: Predictor, case: Case, out: Path) -> Prediction:
     if not isinstance(case, DicomCase):
         return predictor.predict(case)
-    with TemporaryDirectory(prefix=".", dir=out) as scratch:
+    with TemporaryDirectory(prefix=SCRATCH_PREFIX, dir=out) as scratch:
         converted, notes = as_files(case, Path(scratch))
         prediction = predictor.predict(converted)
     return replace(prediction, warnings=[*notes, *prediction.warnings])
@@ -152,11 +140,9 @@ def _columns(targets: Sequence[Target]) -> Iterator[str]:
         yield from (f"probability{infix}_{name}" for name in target.classes or ())
 
 
-def _cells(prediction: Prediction) -> Iterator[object]:
-    for predicted, probabilities in zip(prediction.classes, prediction.probabilities, strict=True):
-        yield predicted
-        yield from probabilities
-
-
-def _encoded(row: Sequence[object]) -> bytes:
-    return exact_csv_text([row]).encode(errors="backslashreplace")
+def _rows(scans: Sequence[results.Prediction], targets: Sequence[Target]) -> Iterator[list[object]]:
+    columns = list(_columns(targets))
+    yield ["case", *columns, "scan", "note"]
+    for result in scans:
+        cells = [cell for each in result.classes.values() for cell in (each.name, *each.probabilities.values())]
+        yield [result.case, *(cells or [""] * len(columns)), str(result.scan), note_of(result)]

@@ -39,6 +39,11 @@ class DicomCase(Case):
     scan: Scan = field(default_factory=dict)
     rules: Mapping[str, SeriesRule] = field(default_factory=dict)
 
+    @property
+    def source_files(self) -> list[Path]:
+        """The DICOM files and archives of all its series."""
+        return sorted({_file_of(header.source) for stack in self.scan.values() for header in stack.series.headers})
+
 
 @dataclass(slots=True)
 class DicomInputs:

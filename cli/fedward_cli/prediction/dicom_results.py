@@ -15,6 +15,7 @@ import nibabel
 from numpy.typing import NDArray
 
 from fedward_cli.prediction.dicom_inputs import DicomCase
+from fedward_cli.prediction.output import SCRATCH_PREFIX
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.geometry import Layout
@@ -53,7 +54,7 @@ def predict_series(
         rtstruct = None
     if rtstruct and not stack.series.info.frame_of_reference:
         notes.append("the series has no frame of reference, so a planning system may refuse the RT Structure Set")
-    with TemporaryDirectory(prefix=".", dir=seg.parent) as scratch:
+    with TemporaryDirectory(prefix=SCRATCH_PREFIX, dir=seg.parent) as scratch:
         converted, read_notes = as_files(case, Path(scratch))
         notes += read_notes
         adjust = None if stack.layout.is_regular else partial(_as_on_slices, stack.layout)

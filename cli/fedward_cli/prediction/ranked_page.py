@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import bisect
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
+from typing import Any
 
 from fedward_cli.report.rendering import write_private_page
 
@@ -18,6 +20,9 @@ class RankedPage:
     Args:
         template: the page's template.
         most: the number of cards that the page shows at most.
+
+    Attributes:
+        latest: the rank of the last result and its card, if it was drawn, as plain data for `restore`.
     """
 
     def __init__(self, template: str, most: int = MOST_RESULTS) -> None:
@@ -27,16 +32,23 @@ class RankedPage:
         self._failures: list[tuple[str, str]] = []
         self._written = 0
         self._noted = 0
+        self.latest: dict[str, Any] = {}
 
-    def _add(self, notes: Sequence[str], confidence: float, draw: Callable[[], object] | None) -> None:
+    def _add(self, notes: Sequence[str], confidence: float, draw: Callable[[], Any] | None) -> None:
         """Count a result, and call `draw` for its card if it is among those that most need a review so far."""
-        rank = (not notes, confidence)
-        position = bisect.bisect(self._cards, rank, key=lambda each: each[0])
-        if position < self._most and draw is not None:
-            self._cards.insert(position, (rank, draw()))
+        rank = (not notes, float(confidence))
+        is_shown = len(self._cards) < self._most or rank < self._cards[-1][0]
+        self.latest = {"rank": rank, "card": asdict(draw()) if draw is not None and is_shown else None}
+        self.restore(self.latest)
+
+    def restore(self, entry: Mapping[str, Any]) -> None:
+        """Count a result from what `latest` held for it, without reading its scan."""
+        is_plain, confidence = entry["rank"]
+        if entry["card"] is not None:
+            bisect.insort(self._cards, ((is_plain, confidence), entry["card"]), key=lambda each: each[0])
             del self._cards[self._most :]
         self._written += 1
-        self._noted += bool(notes)
+        self._noted += not is_plain
 
     def add_failure(self, name: str, cause: str) -> None:
         """Count a scan that has no result."""

@@ -20,6 +20,7 @@ from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
 from fedward_cli import api
+from fedward_cli.folders.grid_channel import write_grid_channel
 from fedward_protocol.plan import Model
 from fedward_protocol.tasks import TaskName
 
@@ -297,7 +298,8 @@ def test_every_task_has_a_module_that_predicts(task):
     assert list(inspect.signature(function).parameters) == ["model", "options"]
 
 
-def test_sequences_on_two_grids_get_a_result_on_the_declared_one(tmp_path):
+@pytest.mark.parametrize("declared_by", ["scans", "run", "bundle"])
+def test_sequences_on_two_grids_get_a_result_on_the_declared_one(tmp_path, declared_by):
     run = untrained(folders.a_plan(), tmp_path)
     case = folders.brats_case(tmp_path / "new", 0)
     for path in case.iterdir():  # an identity matrix gives no position
@@ -306,6 +308,11 @@ def test_sequences_on_two_grids_get_a_result_on_the_declared_one(tmp_path):
     coarse = nibabel.load(path).slicer[::2, ::2]
     nibabel.save(coarse, path)
     (tmp_path / "new/dataset.json").write_text('{"resampleTo": "t2w"}')
+    if declared_by != "scans":
+        write_grid_channel(run / "bundle", folders.a_plan(), [tmp_path / "new"])
+        (tmp_path / "new/dataset.json").unlink()
+    if declared_by == "bundle":
+        run = (run / "bundle").rename(tmp_path / "passed-on")
 
     assert predict(run, "new", "--out=out") == 0
 

@@ -1,0 +1,207 @@
+"""Write the table and the page of `fedward predict` for any task, so that an interrupted call can be resumed.
+
+Each result is appended to a journal. The table and the page appear only when every scan has been tried.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import json
+import os
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import IO, Any
+
+from fedward_cli.errors import InputError
+from fedward_cli.folders.trained_model import TrainedModel
+from fedward_cli.prediction.dicom_inputs import DicomCase
+from fedward_cli.prediction.dicom_results import identify
+from fedward_cli.prediction.log import Log
+from fedward_cli.prediction.output import SCRATCH_PREFIX, journal_of
+from fedward_cli.prediction.ranked_page import RankedPage
+from fedward_cli.prediction.results import PredictedClass, PredictedRegion, Prediction
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.io.reading import companions
+from fedward_protocol.files import is_full, write_file
+from fedward_protocol.reasons import RefusedError
+
+
+class Writer:
+    """Predicts the scans that have no result yet, and publishes the table. Nothing is written before `predict`.
+
+    Args:
+        table: The table's final path.
+        page: The page's path.
+        cases: The scans.
+        settings: A digest of all that affects the results; see `settings_of`.
+        overwrite: Whether the results of another call may be replaced.
+        files_of: Returns the files that a scan's result can have.
+
+    Raises:
+        InputError: The folder has results of another call, and `overwrite` is not set.
+    """
+
+    def __init__(
+        self,
+        table: Path,
+        page: Path,
+        cases: Sequence[Case],
+        settings: str,
+        *,
+        overwrite: bool,
+        files_of: Callable[[Case], Sequence[Path]] = lambda _: (),
+    ) -> None:
+        self._table = table
+        self._page = page
+        self._cases = cases
+        self._settings = settings
+        self._files_of = files_of
+        self._journal = journal_of(table)
+        lines = list(_read_lines(self._journal))
+        self._resumes = bool(lines) and lines[0].get("settings") == settings
+        self._earlier = {line["scan"]: line for line in lines if self._resumes and "scan" in line}
+        if overwrite:
+            return
+        remedy = "choose another --out, or add --overwrite"
+        if lines and not self._resumes:
+            raise InputError(f"{table.parent}: has an unfinished prediction with another model or options; {remedy}")
+        begun = {name for line in lines for name in line.get("cases", ())}
+        foreign = [path for case in cases if case.name not in begun for path in files_of(case)]
+        for path in foreign if self._resumes else (*foreign, table):
+            if path.exists():
+                raise InputError(f"{path}: exists already; {remedy}")
+
+    def predict(
+        self, predict_one: Callable[[Case], Prediction], page: RankedPage, log: Log, device: str, notes: list[str]
+    ) -> list[Prediction]:
+        """Return each scan's result or failure, and add it to `page` and `log`. Earlier failures are tried again.
+
+        Args:
+            predict_one: Predicts a scan, writes its files, and adds it to `page`.
+            notes: The list in which `predict_one` collects what concerns no single result.
+
+        Raises:
+            InputError: Another call is writing these results.
+            OSError: The disk is full. The results so far are kept.
+        """
+        logged_before = len(log.scans)
+        with self._opened() as journal:
+            keys = {case.name: _key_of(case) for case in self._cases}
+            kept = {name: self._earlier[key] for name, key in keys.items() if self._has_result(key)}
+            self._clear([case for case in self._cases if case.name not in kept])
+            _append(journal, {"settings": self._settings, "cases": list(keys)})
+            if kept:
+                log.say(f"resuming: {len(kept)} of {len(keys)} scans have a result already")
+            for case in log.with_progress(self._cases, device):
+                if line := kept.get(case.name):
+                    log.add(_restored(line["result"], self._table.parent))
+                    page.restore(line["page"])
+                    notes += [each for each in line["notes"] if each not in notes]
+                    continue
+                try:
+                    result = predict_one(case)
+                except Exception as error:  # torch and MONAI raise anything, and the other scans must go on
+                    if is_full(error):
+                        raise
+                    self._clear([case])
+                    page.add_failure(case.name, cause_of(error))
+                    log.add_failure(case, cause_of(error))
+                    continue
+                log.add(result)
+                files = [path.name for path in self._files_of(case) if path.exists()]
+                outcome = {"result": asdict(result), "files": files, "page": page.latest, "notes": notes}
+                _append(journal, {"scan": keys[case.name], **outcome})
+        return log.scans[logged_before:]
+
+    def finish(self, table: str) -> None:
+        """Publish the table's text, and delete the journal. Write the page first."""
+        write_file(self._table, table.encode(errors="backslashreplace"))
+        self._journal.unlink(missing_ok=True)
+
+    def _has_result(self, key: str) -> bool:
+        return key in self._earlier and all(
+            self._table.with_name(name).exists() for name in self._earlier[key]["files"]
+        )
+
+    def _clear(self, cases: Sequence[Case]) -> None:
+        """Delete earlier results, so that none remains for a scan that now fails."""
+        for path in (self._table, self._page, *(path for case in cases for path in self._files_of(case))):
+            path.unlink(missing_ok=True)
+
+    @contextmanager
+    def _opened(self) -> Iterator[IO[bytes]]:
+        folder = self._journal.parent
+        folder.mkdir(parents=True, exist_ok=True)
+        # The journal has the page's pictures, so it is as private as the page.
+        with open(self._journal, "ab", opener=partial(os.open, mode=0o600)) as journal:
+            try:
+                fcntl.flock(journal, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError as error:
+                raise InputError(f"{folder}: another `fedward predict` is using it; choose another --out") from error
+            except OSError:
+                pass  # some network file systems have no locks
+            if journal.tell():  # a killed call may have left a converted scan
+                for scratch in list(folder.glob(f"{SCRATCH_PREFIX}*/")):
+                    shutil.rmtree(scratch)
+            if not self._resumes:
+                journal.truncate(0)
+            yield journal
+
+
+def settings_of(model: TrainedModel, rules: Path | None, *options: object) -> str:
+    """Return a digest of Fedward's version, a model, the rules for DICOM, and further options that affect results."""
+    rules_text = rules.read_bytes() if rules and rules.is_file() else None
+    return _digest(identify(model.weights), model.plan.model_dump_json(), model.thresholds, rules_text, options)
+
+
+def cause_of(error: BaseException) -> str:
+    """Return the first line of an exception's message, after unwrapping the RuntimeErrors that MONAI adds."""
+    # MONAI wraps an error in others that only name the transform.
+    while isinstance(error, RuntimeError) and error.__cause__ is not None:
+        error = error.__cause__
+    return str(error).partition("\n")[0] or type(error).__name__
+
+
+def _key_of(case: Case) -> str:
+    """Return a digest that changes with a scan's name, its channels and its files."""
+    versions = []
+    with suppress(OSError, RefusedError):  # predicting that scan reports the cause
+        if isinstance(case, DicomCase):
+            files = case.source_files
+        else:
+            files = [each for path in case.files for each in (path, *companions(path))]
+        versions = [(status.st_size, status.st_ctime_ns) for status in map(Path.stat, files)]
+    return _digest(case.name, case.images, case.grid_channel, versions)
+
+
+def _digest(*parts: object) -> str:
+    return hashlib.sha256(ascii(parts).encode()).hexdigest()
+
+
+def _append(journal: IO[bytes], line: dict[str, Any]) -> None:
+    # The line break comes first, because a killed call may have left half a line.
+    journal.write(b"\n" + json.dumps(line, default=os.fspath).encode())
+    journal.flush()
+
+
+def _read_lines(journal: Path) -> Iterator[dict[str, Any]]:
+    for text in journal.read_bytes().splitlines() if journal.exists() else ():
+        with suppress(ValueError):
+            if isinstance(line := json.loads(text), dict):
+                yield line
+
+
+def _restored(fields: dict[str, Any], folder: Path) -> Prediction:
+    return Prediction(
+        case=fields["case"],
+        scan=Path(fields["scan"]),
+        notes=tuple(fields["notes"]),
+        label_map=folder / Path(fields["label_map"]).name if fields["label_map"] else None,
+        regions={name: PredictedRegion(**each) for name, each in fields["regions"].items()},
+        classes={name: PredictedClass(**each) for name, each in fields["classes"].items()},
+    )

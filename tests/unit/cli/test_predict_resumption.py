@@ -1,0 +1,78 @@
+"""An interrupted prediction leaves no table, and the same call finishes it with the same results."""
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.cli import trained_models as models
+from tests.unit.imaging.classification.factories import mobilenet_plan
+from tests.unit.node.trainer import brats_folders as folders
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_cli import api
+from fedward_cli.folders.bundles import write_classifier_bundle
+from fedward_cli.folders.run import Folder
+from fedward_cli.prediction.log import Log
+from fedward_cli.prediction.options import Options
+from fedward_cli.prediction.run import predict_with
+
+pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+
+
+class CtrlCAfterTwoScans(Log):
+    def with_progress(self, cases, _device):
+        yield from cases[:2]
+        raise KeyboardInterrupt
+
+
+def segmenter(root):
+    for number, name in enumerate("abc"):
+        folders.save(root / f"scans/{name}.nii.gz", np.roll(models.draw()[0], number), models.AFFINE)
+    plan = models.organ_plan(values=models.VALUES, spacing=[2, 2, 2])
+    return models.deliver(root / "model", plan, agent.create_model(plan, root))
+
+
+def classifier(root):
+    (root / "scans").mkdir()
+    for number, name in enumerate("abc"):
+        pixels = np.random.default_rng(number).integers(1, 255, (64, 64), np.uint8)
+        Image.fromarray(pixels).save(root / f"scans/{name}.png")
+    plan, folder = mobilenet_plan(patch=[64, 64]), Folder(root / "model")
+    folder.make()
+    agent.create_model(plan, root).rename(folder.model)
+    write_classifier_bundle(folder, plan, {})
+    return folder.bundle
+
+
+def interrupted(root, make):
+    model, scans, out = make(root), root / "scans", root / "out"
+    with pytest.raises(KeyboardInterrupt):
+        predict_with(model, Options([scans], out, log=CtrlCAfterTwoScans(quiet=True)))
+    return model, scans, out
+
+
+@pytest.mark.parametrize("make", [segmenter, classifier])
+def test_a_resumed_prediction_equals_an_uninterrupted_one(tmp_path, make, capsys):
+    model, scans, out = interrupted(tmp_path, make)
+    (journal,) = out.glob("*.partial")
+    assert (list(out.glob("*.csv")), journal.stat().st_mode & 0o077) == ([], 0)
+    journal.write_bytes(journal.read_bytes() + b'\n{"scan": "cut off by a ki')
+
+    assert models.predict(model, scans, "--out", out) == 0
+
+    assert "2 of 3 scans have a result" in capsys.readouterr().out
+    whole = api.predict(model, scans, out=tmp_path / "whole").folder
+    assert {path.name for path in out.iterdir()} == {path.name for path in whole.iterdir()}
+    for path in (*whole.glob("*.csv"), *whole.glob("*.html")):
+        assert (out / path.name).read_bytes() == path.read_bytes()
+
+
+def test_only_the_results_of_unchanged_scans_and_options_are_kept(tmp_path):
+    model, scans, out = interrupted(tmp_path, segmenter)
+    written = (out / "a.nii.gz").stat().st_mtime_ns
+    assert models.predict(model, scans, "--out", out, "--label=spleen=9") == 2
+    (scans / "b.nii.gz").write_bytes((scans / "b.nii.gz").read_bytes()[:900])
+
+    assert models.predict(model, scans, "--out", out) == 1
+
+    assert (out / "a.nii.gz").stat().st_mtime_ns == written
+    assert not (out / "b.nii.gz").exists()
