@@ -25,7 +25,8 @@ class CaseScores:
 
     The trainer agent sets `decisions` and `thresholds` for the built-in task, by class: whether it is predicted for
     each case, and from which probability, or None if it must be the most probable. In a built-in task's test,
-    `subgroups` has each case's value in the columns of `evaluation.subgroups`.
+    `subgroups` has each case's value in the columns of `evaluation.subgroups`. The built-in segmentation sets `drawn`,
+    by region: whether each case's label has it, or None if its site does not draw that region.
     """
 
     cases: list[str]
@@ -37,6 +38,7 @@ class CaseScores:
     decisions: dict[str, list[bool]] | None = None
     thresholds: dict[str, float | None] | None = None
     subgroups: dict[str, list[str | None]] | None = None
+    drawn: dict[str, list[bool | None]] | None = None
 
     def to_json(self) -> str:
         """Serialise the scores."""

@@ -134,6 +134,8 @@ RENAMED: dict[str, str] = {
     "fedward_cli.local.extras.train_baselines": "fedward_cli.deprecated.baselines.train_baselines",
     "fedward_cli.prediction.batch.cause_of": "fedward_cli.prediction.writer.cause_of",
     "fedward_cli.prediction.classification.classify_all": "fedward_cli.prediction.classification.predict",
+    "fedward_cli.report.paired.scores.ByPatient": "fedward_cli.report.paired.measures.ByPatient",
+    "fedward_cli.report.paired.scores.Patient": "fedward_cli.report.paired.measures.Patient",
     "fedward_cli.prediction.output.Output": "fedward_cli.deprecated.prediction_output.Output",
     "fedward_imaging.classification.network.SliceAttention": "fedward_imaging.classification.layers.SliceAttention",
     "fedward_imaging.classification.pictures.chosen_slices": "fedward_imaging.classification.slices.chosen_slices",

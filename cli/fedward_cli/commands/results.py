@@ -117,7 +117,7 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: F
     for table in filter(None, (comparison.scores(), comparison.facts(), comparison.differences())):
         typer.echo(f"{table}\n")
     for split in comparison.paired():
-        typer.echo(f"{split.heading}, paired\n{split.overall}\n")
+        typer.echo(f"{split.heading}, paired\n{split.overall}\n{split.caution}".rstrip() + "\n")
     for note in comparison.notes():
         typer.echo(note)
     typer.echo(f"report: {page}" if page else "Add --out DIR for a page and a CSV table with each site and label.")

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
 
 from fedward_cli.records.compared import ComparedScore
 from fedward_cli.records.files import BASELINES, Duration, Number, Record, parse
 from fedward_cli.records.metrics import Metrics
+
+_UNEQUAL_PATIENTS = (
+    "Version 0.7 scored these trainings on different patients, so some differences have no interval. "
+    "Repeat the run's command with --baselines to score them on the same patients."
+)
 
 
 class BaselineRun(Record):
@@ -37,4 +43,22 @@ class Baselines(Record):
 def read_baselines(out: Path) -> Baselines | None:
     """Read `baselines.json`, if it exists."""
     path = out / BASELINES
-    return parse(Baselines, path.read_bytes(), str(path)) if path.exists() else None
+    return _corrected(parse(Baselines, path.read_bytes(), str(path))) if path.exists() else None
+
+
+def _corrected(baselines: Baselines) -> Baselines:
+    """Replace each difference that is not that of its rows. Version 0.7 left false alarms out of the differences."""
+    values = {(each.variant, each.split, each.site): each.value for each in baselines.scores}
+
+    def corrected(score: ComparedScore) -> ComparedScore:
+        reference = values.get((score.reference, score.split, score.site))
+        if score.difference is None or reference is None:
+            return score
+        if math.isclose(score.value, reference + score.difference, abs_tol=1e-9):
+            return score
+        return score.model_copy(update={"difference": score.value - reference, "low": None, "high": None})
+
+    scores = tuple(map(corrected, baselines.scores))
+    if scores == baselines.scores:
+        return baselines
+    return baselines.model_copy(update={"scores": scores, "warnings": (*baselines.warnings, _UNEQUAL_PATIENTS)})

@@ -5,6 +5,9 @@ from __future__ import annotations
 from fedward_cli.records.files import Count, Duration, Record, Value
 from fedward_cli.records.scores import Split
 
+FALSE_ALARMS = "false_alarms"
+"""The metric for the share of patients in whom a model marks a region that their label lacks."""
+
 
 class ComparedScore(Record):
     """The score of one variant in a comparison, and its difference from the reference variant.
@@ -24,6 +27,10 @@ class ComparedScore(Record):
         patients: the number of scored patients, or of cases if a site has not declared its patients.
         steps: the mean number of optimiser steps of a training, added up over its sites; None if they are unknown.
         cpu_seconds: the mean CPU time of a training; None if it was not measured.
+        value_low: the lower limit of the 95 % interval of `value` itself; None if the patients allow none.
+        value_high: its upper limit.
+        rare_classes: the classes that have too few patients for an interval of the AUC.
+        secondary: a classifier's "accuracy", or the "false_alarms" of a segmentation in patients who lack a region.
     """
 
     variant: str
@@ -40,3 +47,7 @@ class ComparedScore(Record):
     patients: Count
     steps: Count | None = None
     cpu_seconds: Duration | None = None
+    value_low: Value | None = None
+    value_high: Value | None = None
+    rare_classes: tuple[str, ...] = ()
+    secondary: ComparedScore | None = None

@@ -87,6 +87,7 @@ def score_cases(
     wanted = takewhile(lambda _: not task.stopped, zip(cases, names, strict=True))
     work = (_predict_case(network, item(), plan, votes=ballot is not None) for item, _ in wanted)
     rows = []
+    drawn: dict[str, list[bool | None]] = {region: [] for region in region_names(plan.data)}
     for number, measured in enumerate(overlapped(work, threads)):
         _, patient = names[number]
         if ballot:
@@ -94,6 +95,8 @@ def score_cases(
         if tally:
             tally.patient = patient
         rows.append(measured.add_to(ballot, tally) if measured else {})
+        for region, column in drawn.items():
+            column.append(measured.drawn.get(region) if measured else None)
         task.progress(len(rows) / len(cases), stage="evaluate")
     possible = _possible_metrics(plan)
     values = {name: [row.get(name, math.nan) for row in rows] for name in possible if any(name in row for row in rows)}
@@ -101,7 +104,8 @@ def score_cases(
         # A site without the region that selects the model still takes part.
         values.setdefault(evaluation.metric, [math.nan] * len(rows))
     scored = names[: len(rows)]
-    return fedward.Scores(CaseScores([case for case, _ in scored], [patient for _, patient in scored], values))
+    single = CaseScores([case for case, _ in scored], [patient for _, patient in scored], values, drawn=drawn)
+    return fedward.Scores(single)
 
 
 def _possible_metrics(plan: Plan) -> list[str]:
@@ -131,7 +135,7 @@ def score_case(
 
 @dataclass(frozen=True, slots=True)
 class _Measured:
-    """The metrics, confidences and post-processing vote of one case.
+    """The metrics, confidences, post-processing vote and drawn regions of one case.
 
     They share no state with other cases, so that any thread can compute them.
     """
@@ -139,6 +143,7 @@ class _Measured:
     scores: dict[str, float]
     confidences: dict[str, float]
     ballot: Ballot
+    drawn: dict[str, bool]
 
     def add_to(self, ballot: Ballot | None, tally: ConfidenceTally | None) -> dict[str, float]:
         """Add the case to the vote on post-processing and to the confidence calibration, and return its metrics."""
@@ -172,9 +177,10 @@ def _measure(
             ballot.add(region, _voxels(truth, parts[:, index] == INSIDE), found.mask(index), is_known)
     postprocess(found, network, plan)
     excess = Excess()
-    scores = score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess)
+    drawn: dict[str, bool] = {}
+    scores = score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess, drawn)
     scores = (_only_dice(scores) if case.get("dice_only") else scores) | excess.shares()
-    return _Measured(scores, found.confidences(region_names(plan.data)), ballot)
+    return _Measured(scores, found.confidences(region_names(plan.data)), ballot, drawn)
 
 
 def score_segmentation(
@@ -184,6 +190,7 @@ def score_segmentation(
     spacing: Sequence[float],
     plan: Plan,
     excess: Excess | None = None,
+    is_drawn: dict[str, bool] | None = None,
 ) -> dict[str, float]:
     """Return the metrics, such as Dice and HD95, of the prediction `found` against a case's labels.
 
@@ -191,7 +198,8 @@ def score_segmentation(
     outside a region, inside it, or unknown. `label_parts` computes both.
 
     Regions that the site does not draw, and voxels that are marked to be ignored, do not count. `excess` records the
-    predicted regions that are far too large or have far too many pieces.
+    predicted regions that are far too large or have far too many pieces. `is_drawn` records, for each region that
+    counts, whether the label has it.
     """
     names = region_names(plan.data)
     found = with_undrawn_absorbed(found, truth, parts)
@@ -204,6 +212,8 @@ def score_segmentation(
                 predicted = found.mask(index) & is_known
                 if excess:
                     excess.add(drawn, predicted)
+                if is_drawn is not None:
+                    is_drawn[names[index]] = bool(drawn.any())
                 yield names[index], drawn, predicted
 
     scores = score_regions(names, masks(), spacing, plan.evaluation.most_metrics, plan.evaluation.surface_tolerance)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -40,6 +40,7 @@ class ScoredCase:
         patient: the patient's name at that site.
         values: its scores by metric.
         predictions: a classifier's predictions, for each class that is known of the case.
+        drawn: whether the label has each region that the site draws; empty if the run has not recorded that.
     """
 
     split: Split
@@ -47,6 +48,7 @@ class ScoredCase:
     patient: str
     values: Mapping[str, float]
     predictions: Mapping[str, Prediction]
+    drawn: Mapping[str, bool] = field(default_factory=dict)
 
 
 def held_out_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:
@@ -76,32 +78,39 @@ def validation_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:
 
 
 def _of_site(folder: Folder, result: Result, site: str, split: Split) -> dict[CaseKey, ScoredCase]:
-    from fedward_node.trainer.evaluations import Evaluations  # slow, and every report imports this module
+    # These are slow to import, and every report imports this module.
+    from fedward_node.trainer.decisions import decided
+    from fedward_node.trainer.evaluations import Evaluations
 
     if result.model is None:
         return {}
     plan = folder.read_plan()
     digest = bytes.fromhex(result.model.announced_digest or result.model.digest)
     scores = Evaluations(folder.trainer(site), plan).scores(digest, "test" if plan.is_external(site) else split)
+    if scores is None:
+        return {}
+    if result.decision_rule:  # the validation cases were scored before the thresholds were chosen
+        scores = decided(scores, plan, result.decision_rule.thresholds())
     data = data_folders_of(folder)[site]
     members = pooled_folders(data)
     found = {}
-    for case, patient, values, predictions in _cases(scores) if scores else ():
+    for name, case in zip(scores.cases, _cases(scores, split, site), strict=True):
         if members:
-            origin, own_case = unpooled_name(case)
-            _, own_patient = unpooled_name(patient)
-            found[CaseKey(members[origin], own_case)] = ScoredCase(split, origin, own_patient, values, predictions)
+            origin, own_name = unpooled_name(name)
+            _, own_patient = unpooled_name(case.patient)
+            found[CaseKey(members[origin], own_name)] = replace(case, site=origin, patient=own_patient)
         else:
-            found[CaseKey(data, case)] = ScoredCase(split, site, patient, values, predictions)
+            found[CaseKey(data, name)] = case
     return found
 
 
-def _cases(scores: CaseScores) -> Iterator[tuple[str, str, dict[str, float], dict[str, Prediction]]]:
-    """Yield the name, the patient, the scores and the predictions of each case."""
+def _cases(scores: CaseScores, split: Split, site: str) -> Iterator[ScoredCase]:
     predictions: list[dict[str, Prediction]] = [{} for _ in scores.cases]
     for name, known in scores.predictions().items():
         for position, probability, is_positive in zip(known.patients, known.scores, known.is_positive, strict=True):
             predictions[position][name] = Prediction(float(probability), bool(is_positive))
-    for position, (case, patient) in enumerate(zip(scores.cases, scores.patients, strict=True)):
+    for position, patient in enumerate(scores.patients):
         values = {metric_name(name): column[position] for name, column in scores.values.items()}
-        yield case, patient, values, predictions[position]
+        labels = {region: column[position] for region, column in (scores.drawn or {}).items()}
+        drawn = {region: is_drawn for region, is_drawn in labels.items() if is_drawn is not None}
+        yield ScoredCase(split, site, patient, values, predictions[position], drawn)

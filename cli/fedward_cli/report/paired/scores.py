@@ -2,28 +2,22 @@
 
 from __future__ import annotations
 
-import math
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import fmean
 
-import numpy as np
-
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split, read_rounds, shown_metric
+from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
+from fedward_cli.report.paired.coverage import ByRun, Coverage
+from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
 from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.comparison import listed
-from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.scores.estimates.means import mean_interval, summarise
-from fedward_protocol.scores.estimates.predictions import Predictions
-from fedward_protocol.scores.estimates.roc import auc_pseudo_values
-
-Patient = tuple[Path, str]
-"""The folder of a patient's site, and their name there."""
-ByPatient = dict[Patient, float]
-"""A value for each patient. The mean of these values is the score."""
+from fedward_protocol.plan.evaluation import ACCURACY, AUC
+from fedward_protocol.scores.estimates.means import UNLIMITED
+from fedward_protocol.scores.known_metrics import known_metric, split_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +68,7 @@ class PairedScores:
         self._steps = {run.folder: sum(run.steps_by_round().values()) for run in self.runs}
         self._common = self._common_cases()
         self.metric = self._metric()
+        self._values = self._covered_values()
         self.scores = tuple(self._scores())
 
     @property
@@ -97,7 +92,8 @@ class PairedScores:
         if self._is_auc:
             return []
         keys = [key for key, case in self._common.items() if case.split == split]
-        return list(_mean_over_seeds(self._by_patient(run, keys) for run in self._variants[variant]).values())
+        measured = self._measure(self.metric, self._variants[variant], keys)
+        return list(measured.by_patient.values()) if measured else []
 
     def _comparable(self, runs: Sequence[Trained]) -> list[Trained]:
         """Return the runs that have scores of single cases, and predict the same as the reference."""
@@ -137,13 +133,34 @@ class PairedScores:
         if not self._common:
             return ""
         first = self._variants.get(self.reference, self.runs)[0]
-        case = self._cases[first.folder][next(iter(self._common))]
-        known = {*case.values, *([AUC] if case.predictions else [])}
+        cases = self._cases[first.folder].values()
+        known = {name for case in cases for name in (*case.values, *([AUC] if case.predictions else []))}
         return shown_metric(first.result.main_metric if first.result.main_metric in known else "", known)
 
     @property
     def _is_auc(self) -> bool:
         return self.metric == AUC and any(case.predictions for case in self._common.values())
+
+    def _covered_values(self) -> dict[str, ByRun]:
+        """Return the cases' values of the main and the secondary metric. No single case has an AUC."""
+        if not self._common:
+            return {}
+        metric = ACCURACY if self._is_auc else self.metric
+        cases = {key: [self._cases[run.folder][key] for run in self.runs] for key in self._common}
+        coverage = Coverage(metric, self.runs[0].result, cases)
+        if coverage.unequal:
+            self.warnings.append(
+                f"All rows leave out {plural(coverage.unequal, 'case')} for which only some runs have the score "
+                f"{metric}. That can hide a model's failures. Let the program return NaN only where the label is empty."
+            )
+        if coverage.unclear:
+            is_built_in = self.runs[0].result.is_built_in
+            remedy = "Add a run of this version" if is_built_in else "Look at those cases in a run's cases.csv"
+            self.warnings.append(
+                f"All runs have a score of 0 in {plural(coverage.unclear, 'case')}, which counts as a miss but may be "
+                f"a false alarm. {remedy} to tell them apart."
+            )
+        return {FALSE_ALARMS: coverage.false_alarms, metric: coverage.values}
 
     def _scores(self) -> Iterator[ComparedScore]:
         groups: dict[tuple[Split, str], list[CaseKey]] = {(split, ""): [] for split in SPLITS}
@@ -156,79 +173,72 @@ class PairedScores:
                 yield from self._scores_on(keys, split, site)
 
     def _scores_on(self, keys: Sequence[CaseKey], split: Split, site: str) -> Iterator[ComparedScore]:
-        values = {run.folder: self._by_patient(run, keys) for run in self.runs}
-        of_reference = _mean_over_seeds(values[run.folder] for run in self._variants.get(self.reference, ()))
+        main = self._rows(self.metric, keys, split, site)
+        secondary = self._rows(ACCURACY if self._is_auc else FALSE_ALARMS, keys, split, site)
+        if secondary and not self._is_auc and self._values[self.metric].keys().isdisjoint(keys):
+            yield from secondary.values()  # all these patients are healthy
+            return
+        for variant in self._variants:
+            if variant in main:
+                yield main[variant].model_copy(update={"secondary": secondary.get(variant)})
+            elif not site:
+                self.warnings.append(f"{variant} has no finite {self.metric} on the {split} cases.")
+
+    def _rows(self, metric: str, keys: Sequence[CaseKey], split: Split, site: str) -> dict[str, ComparedScore]:
+        """Return one metric on some cases, for each variant that has it."""
+        measured = {variant: self._measure(metric, runs, keys) for variant, runs in self._variants.items()}
+        reference = measured.get(self.reference)
+        rows = {}
         for variant, runs in self._variants.items():
-            seeds = {run.result.seed: fmean(values[run.folder].values()) for run in runs if values[run.folder]}
-            if not seeds or not all(map(math.isfinite, seeds.values())):
-                if not site:
-                    self.warnings.append(f"{variant} has no finite {self.metric} on the {split} cases.")
+            if (own := measured[variant]) is None:
                 continue
-            own = _mean_over_seeds(values[run.folder] for run in runs)
-            differences = [own[patient] - value for patient, value in of_reference.items() if patient in own]
-            is_paired = variant != self.reference and differences and all(map(math.isfinite, differences))
-            difference = mean_interval(summarise(differences)) if is_paired else None
+            difference = own.minus(reference) if reference and variant != self.reference else None
             times = [run.cpu_seconds for run in runs if run.cpu_seconds is not None]
-            yield ComparedScore(
+            rows[variant] = ComparedScore(
                 variant=variant,
                 title=runs[0].title or variant,
                 split=split,
                 site=site,
-                metric=self.metric,
-                value=fmean(seeds.values()),
-                seeds=seeds,
+                metric=metric,
+                value=fmean(own.seeds),
+                value_low=own.estimate.low,
+                value_high=own.estimate.high,
+                seeds={run.result.seed: value for run, value in zip(runs, own.seeds, strict=True)},
                 reference=self.reference,
                 difference=difference.value if difference else None,
                 low=difference.low if difference else None,
                 high=difference.high if difference else None,
-                patients=len(own),
+                patients=len(own.by_patient),
+                rare_classes=tuple(map(runs[0].result.label_name, own.rare_classes)),
                 steps=round(fmean(self._steps[run.folder] for run in runs)) or None,
                 cpu_seconds=fmean(times) if times else None,
             )
+        return rows
 
-    def _by_patient(self, run: Trained, keys: Sequence[CaseKey]) -> ByPatient:
-        """Return a value for each patient of some cases. All runs group the cases into patients as the first does."""
-        cases = [((key.data, self._common[key].patient), self._cases[run.folder][key]) for key in keys]
-        return _auc_by_patient(cases) if self._is_auc else _mean_by_patient(cases, self.metric)
+    def _measure(self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey]) -> Measured | None:
+        """Score the runs of one variant on some cases. All runs group the cases into patients as the first does."""
+        patients = {key: (key.data, self._common[key].patient) for key in keys}
+        if metric == AUC and self._is_auc:
+            return measure_auc([(patients[key], self._cases[run.folder][key]) for key in keys] for run in runs)
+        values = self._values[metric]
+        positions = map(self.runs.index, runs)
+        by_run = ([(patients[key], values[key][position]) for key in keys if key in values] for position in positions)
+        return measure_mean(by_run, _limits(metric, runs[0].result))
 
 
 def pooled_auc_of(cases: Iterable[ScoredCase]) -> float | None:
     """Return a classifier's AUC on some cases, averaged over the classes; None if no class has one."""
-    values = _auc_by_patient([((Path(case.site), case.patient), case) for case in cases])
-    return fmean(values.values()) if values else None
+    measured = measure_auc([[((Path(case.site), case.patient), case) for case in cases]])
+    return measured.estimate.value if measured else None
+
+
+def _limits(metric: str, result: Result) -> tuple[float, float]:
+    if metric == FALSE_ALARMS:
+        return 0.0, 1.0
+    known = known_metric(split_name(metric, result.regions)[0])
+    return known.limits if known and known.limits else UNLIMITED
 
 
 def _predicted(result: Result) -> tuple[frozenset[str], frozenset[str]]:
     """Return the regions and the classes of a built-in task's model."""
     return frozenset(result.regions), frozenset(result.decision_rule.labels if result.decision_rule else ())
-
-
-def _mean_by_patient(cases: Iterable[tuple[Patient, ScoredCase]], metric: str) -> ByPatient:
-    values: dict[Patient, list[float]] = defaultdict(list)
-    for patient, case in cases:
-        if not math.isnan(value := case.values.get(metric, math.nan)):
-            values[patient].append(value)
-    return {patient: fmean(own) for patient, own in values.items()}
-
-
-def _auc_by_patient(cases: Sequence[tuple[Patient, ScoredCase]]) -> ByPatient:
-    patients = list(dict.fromkeys(patient for patient, _ in cases))
-    numbers = {patient: number for number, patient in enumerate(patients)}
-    by_class: dict[str, list[tuple[float, bool, int]]] = defaultdict(list)
-    for patient, case in cases:
-        for name, prediction in case.predictions.items():
-            by_class[name].append((*prediction, numbers[patient]))
-    classes = []
-    for rows in by_class.values():
-        probabilities, is_positive, owners = map(np.array, zip(*rows, strict=True))
-        no_decisions = np.zeros_like(is_positive)
-        classes.append(Predictions(probabilities, is_positive, no_decisions, owners))
-    return {patients[number]: value for number, value in auc_pseudo_values(classes).items()}
-
-
-def _mean_over_seeds(runs: Iterable[Mapping[Patient, float]]) -> ByPatient:
-    values: dict[Patient, list[float]] = defaultdict(list)
-    for run in runs:
-        for patient, value in run.items():
-            values[patient].append(value)
-    return {patient: fmean(own) for patient, own in values.items()}

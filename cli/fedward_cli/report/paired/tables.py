@@ -7,11 +7,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split
+from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.report import wording
 from fedward_cli.report.paired.scores import PairedScores
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of
 
 INTERVALS = (
@@ -26,6 +28,8 @@ _OPTIMISTIC = (
     "Validation patients have selected the models, so the scores are optimistic. "
     "Add --test-fraction in a new run to compare on test patients."
 )
+_AFTER_SEEDS = ("value_low", "value_high")
+"""These columns come last, so that those of version 0.7 keep their positions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,16 +58,37 @@ def tables_of(scores: Sequence[ComparedScore], counted: str) -> Iterator[SplitTa
         overall = [each for each in scores if each.split == split and not each.site]
         if not overall:
             continue
-        patients = max(each.patients for each in overall)
-        whom = f"held-out {counted}" if split == "external" else f"{split} {counted}"
-        where = " at sites that did not train" if split == "external" else ""
-        heading = f"{wording.title(overall[0].metric)} on {wording.plural(patients, whom)}{where}"
-        by_site = _by_site(overall, [each for each in scores if each.split == split and each.site])
-        cautions = [_OPTIMISTIC] if split == "validation" else []
-        if any(each.difference is not None and each.low is None for each in overall):
-            cautions.append(f"A difference has no interval if it is equal for all {counted}s, or they are too few.")
-        caution = " ".join(cautions)
-        yield SplitTables(split, heading, overall, _overall(overall), by_site, caution)
+        first = overall[0]
+        of_sites = [each for each in scores if each.site and (each.split, each.metric) == (split, first.metric)]
+        caution = " ".join(_cautions(overall, counted))
+        heading = heading_of(max(overall, key=lambda each: each.patients), counted)
+        yield SplitTables(split, heading, overall, _overall(overall), _by_site(overall, of_sites), caution)
+
+
+def heading_of(score: ComparedScore, counted: str) -> str:
+    """Return what was scored on whom, such as "Dice on 12 test patients"."""
+    whom = f"held-out {counted}" if score.split == "external" else f"{score.split} {counted}"
+    where = " at sites that did not train" if score.split == "external" else ""
+    return f"{_title(score)} on {wording.plural(score.patients, whom)}{where}"
+
+
+def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
+    first = scores[0]
+    if first.split == "validation":
+        yield _OPTIMISTIC
+    if (alarms := first.secondary) and alarms.metric == FALSE_ALARMS:
+        yield (
+            f"{_title(first)} covers only drawn structures. False alarms are predicted structures that the label "
+            f"lacks, among {wording.plural(alarms.patients, counted)} with such a label. "
+            f"A run's own report counts them in its {_title(first)}."
+        )
+    if first.rare_classes:
+        yield wording.too_rare(first.rare_classes, counted)
+    shown = [each for score in scores for each in (score, score.secondary) if each and not each.rare_classes]
+    if few := [each for each in shown if each.patients < FEWEST_PATIENTS]:
+        yield f"There is no interval for {_title(few[0])}, which has fewer than {FEWEST_PATIENTS} {counted}s."
+    if any(each.difference is not None and each.low is None for each in shown if each not in few):
+        yield f"A difference has no interval if it is equal for all {counted}s."
 
 
 def summary_lines(splits: Iterable[SplitTables]) -> Iterator[str]:
@@ -79,11 +104,18 @@ def summary_lines(splits: Iterable[SplitTables]) -> Iterator[str]:
 
 
 def write_scores(path: Path, scores: Sequence[ComparedScore]) -> None:
-    """Write the scores as CSV, unrounded, with a column for each seed."""
+    """Write the scores as CSV, unrounded, with a row for each metric and a column for each seed."""
     seeds = sorted({seed for score in scores for seed in score.seeds})
-    fields = [name for name in ComparedScore.model_fields if name != "seeds"]
-    rows = ([*(getattr(score, name) for name in fields), *map(score.seeds.get, seeds)] for score in scores)
-    write_csv(path, [*fields, *(f"seed_{seed}" for seed in seeds)], rows)
+    left_out = ("seeds", "rare_classes", "secondary", *_AFTER_SEEDS)
+    fields = [name for name in ComparedScore.model_fields if name not in left_out]
+
+    def row(score: ComparedScore) -> list[object]:
+        values = dict(score)
+        return [*map(values.get, fields), *map(score.seeds.get, seeds), *map(values.get, _AFTER_SEEDS)]
+
+    # The main metric comes last, so that a script which collects the rows by variant still ends up with it.
+    ordered = [*(score.secondary for score in scores if score.secondary), *scores]
+    write_csv(path, [*fields, *(f"seed_{seed}" for seed in seeds), *_AFTER_SEEDS], map(row, ordered))
 
 
 def notes_on(paired: PairedScores) -> Iterator[str]:
@@ -109,18 +141,20 @@ def _overall(scores: Sequence[ComparedScore]) -> Table:
     has_several_seeds = any(len(score.seeds) > 1 for score in scores)
     header = [
         "training",
-        wording.title(first.metric),
+        _title(first),
         "each seed",
         f"minus {reference} (95 % interval)",
+        _title(first.secondary) if first.secondary else "",
         "steps",
         "CPU minutes",
     ]
     rows = [
         [
             score.title,
-            _number(score.value, score),
+            value_text(score),
             ", ".join(_number(score.seeds.get(seed), score) for seed in seeds) if has_several_seeds else "",
-            _difference(score),
+            difference_text(score),
+            _secondary(score.secondary) if score.secondary else "",
             f"{score.steps:,}" if score.steps else UNKNOWN,
             f"{(score.cpu_seconds or 0) / 60:.1f}",
         ]
@@ -142,7 +176,25 @@ def _number(value: float | None, score: ComparedScore, sign: str = "") -> str:
     return UNKNOWN if value is None else f"{value:{sign}.{digits_of(score.metric)}f}"
 
 
-def _difference(score: ComparedScore) -> str:
+def _secondary(score: ComparedScore) -> str:
+    # Beside a Dice, false alarms of 1.000 would look like a perfect score.
+    return f"{100 * score.value:.3g} %" if score.metric == FALSE_ALARMS else _number(score.value, score)
+
+
+def _title(score: ComparedScore) -> str:
+    return "false alarms" if score.metric == FALSE_ALARMS else wording.title(score.metric)
+
+
+def value_text(score: ComparedScore) -> str:
+    """Return a score with its interval, if it has one."""
+    value = _number(score.value, score)
+    if score.value_low is None:
+        return value
+    return f"{value} ({_number(score.value_low, score)} to {_number(score.value_high, score)})"
+
+
+def difference_text(score: ComparedScore) -> str:
+    """Return the difference from the reference with its interval; empty for the reference itself."""
     if score.difference is None:
         return ""
     value = _number(score.difference, score, "+")

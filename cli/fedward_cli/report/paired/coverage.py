@@ -1,0 +1,123 @@
+"""Decide which cases and regions a compared score covers. They are the same for all runs, and follow from the labels.
+
+A run's own Dice leaves out a region that is neither drawn nor predicted, and is 0 for one that is only predicted. Two
+models thus have scores of different patients. A comparison scores the drawn regions, and counts false alarms apart.
+
+Runs before version 0.8, and researchers' programs, have no record of the drawn regions. A region is then known to be
+absent if one run has no Dice for it.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from statistics import fmean
+
+from fedward_cli.records import Result
+from fedward_cli.report.paired.cases import CaseKey, ScoredCase
+from fedward_protocol.scores.known_metrics import is_quality, split_name
+from fedward_protocol.scores.region_metrics import MEASURES, TOO_LARGE
+
+ByRun = dict[CaseKey, list[float]]
+"""Each run's value for each covered case."""
+
+_OVERLAP = re.compile("dice|dsc|iou|jaccard", re.IGNORECASE)
+_WHOLE = ""
+"""Stands for all regions together, in a case that has no scores of single regions."""
+
+
+class Coverage:
+    """One metric of several runs on the same cases and regions.
+
+    Args:
+        metric: the name of the score.
+        result: the result of any of the runs.
+        cases: each run's scores of each case.
+
+    Attributes:
+        values: the scores.
+        false_alarms: 1 if a run predicts a region that the label lacks and otherwise 0, for cases that lack a region.
+        unequal: the number of cases that are left out because only some runs have a score, for an unknown reason.
+        unclear: the number of cases in which a score of 0 in every run may be a miss or a false alarm.
+    """
+
+    def __init__(self, metric: str, result: Result, cases: Mapping[CaseKey, Sequence[ScoredCase]]) -> None:
+        self.values: ByRun = {}
+        self.false_alarms: ByRun = {}
+        self.unequal = 0
+        self.unclear = 0
+        self._metric = metric
+        self._measure, self._label = split_name(metric, result.regions) if result.regions else (metric, "")
+        self._regions = result.regions
+        self._overlap = "dice" if result.regions else metric
+        self._has_sizes = bool(result.regions) and any(TOO_LARGE in runs[0].values for runs in cases.values())
+        if result.regions:  # BraTS scores every region of every case
+            has_false_alarms = self._measure in MEASURES and not result.is_brats
+        else:
+            has_false_alarms = is_quality(metric) and bool(_OVERLAP.search(metric))
+        for key, runs in cases.items():
+            if has_false_alarms:
+                self._add_regions(key, runs)
+            else:
+                self._add(key, [_value(case, metric) for case in runs])
+        if not result.regions and not any(map(any, self.false_alarms.values())):
+            self.false_alarms = {}  # the program may skip empty labels, whatever is predicted
+        if not self.false_alarms:
+            self.unclear = 0
+
+    def _add(self, key: CaseKey, values: list[float]) -> None:
+        if not any(map(math.isnan, values)):
+            self.values[key] = values
+        elif not all(map(math.isnan, values)):
+            self.unequal += 1
+
+    def _add_regions(self, key: CaseKey, runs: Sequence[ScoredCase]) -> None:
+        labels = self._recorded_labels(runs) or self._inferred_labels(runs)
+        if drawn := [region for region, is_drawn in labels.items() if is_drawn]:
+            self._add(key, [self._mean_over(drawn, case) for case in runs])
+        if absent := [region for region, is_drawn in labels.items() if not is_drawn]:
+            self.false_alarms[key] = [float(any(self._dice(case, each) == 0 for each in absent)) for case in runs]
+
+    def _recorded_labels(self, runs: Sequence[ScoredCase]) -> dict[str, bool]:
+        """Return whether a case's label has each region that its site draws; nothing if no run has recorded that."""
+        labels = next((case.drawn for case in runs if case.drawn), {})
+        if labels and not all(map(self._has_single_regions, runs)):
+            return {_WHOLE: any(labels.values())}
+        return {region: is_drawn for region, is_drawn in labels.items() if self._label in ("", region)}
+
+    def _inferred_labels(self, runs: Sequence[ScoredCase]) -> dict[str, bool]:
+        if any(case.drawn for case in runs):
+            return {}
+        # A site has no column for a region that it does not draw.
+        regions = [each for each in self._regions if any(_name("dice", each) in case.values for case in runs)]
+        regions = [self._label] if self._label else regions or [_WHOLE]
+        # The built-in task compares the sizes of prediction and label wherever something is drawn.
+        if self._has_sizes and math.isnan(_value(runs[0], TOO_LARGE)):
+            return dict.fromkeys(regions, False)
+        scores = {region: [self._dice(case, region) for case in runs] for region in regions}
+        if len(self._regions) > 1 or not self._has_sizes:
+            self.unclear += any(set(own) == {0} for own in scores.values())
+        return {region: set(own) == {0} or any(each > 0 for each in own) for region, own in scores.items()}
+
+    def _has_single_regions(self, case: ScoredCase) -> bool:
+        """Return False if `evaluation.maxMetrics` has left room only for the mean over the regions."""
+        has_score = not math.isnan(self._dice(case, _WHOLE))
+        return not has_score or any(_name("dice", region) in case.values for region in self._regions)
+
+    def _mean_over(self, regions: Sequence[str], case: ScoredCase) -> float:
+        names = [_name(self._measure, region) for region in regions]
+        if not any(name in case.values for name in names):
+            return _value(case, self._metric)
+        return fmean(_value(case, name) for name in names)
+
+    def _dice(self, case: ScoredCase, region: str) -> float:
+        return _value(case, _name(self._overlap, region))
+
+
+def _name(measure: str, region: str) -> str:
+    return f"{measure}_{region}" if region else measure
+
+
+def _value(case: ScoredCase, metric: str) -> float:
+    return case.values.get(metric, math.nan)
