@@ -18,6 +18,7 @@ from fedward_imaging.datasets.job_cases import Listed
 from fedward_imaging.label_check.ranking import Doubt, by_patient
 from fedward_protocol.classifier import logit_counts
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.label_check.doubts import class_note
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, Cause, Estimate, Evidence, label_names
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -69,12 +70,12 @@ def check_classes(
 
 def _doubt(case: Listed[Any], prediction: _Prediction, targets: Sequence[range], names: Sequence[str]) -> Doubt:
     probabilities = np.exp(prediction.logarithms)
-    given = min(prediction.given, key=lambda label: probabilities[label])
-    likeliest = max(next(each for each in targets if given in each), key=lambda label: probabilities[label])
-    note = ""
-    if likeliest != given:
-        note = f"The label is {names[given]}, but the model gives {names[likeliest]} {probabilities[likeliest]:.0%}."
-    return Doubt(case, 1 - float(probabilities[given]), note)
+    doubts = []
+    for target in targets:
+        for given in prediction.given.intersection(target):
+            note = class_note(names[given], {names[label]: probabilities[label] for label in target})
+            doubts.append(Doubt(case, 1 - float(probabilities[given]), note))
+    return max(doubts, key=lambda each: (bool(each.note), each.value))
 
 
 def _evidence(
@@ -88,7 +89,7 @@ def _evidence(
     # If no pair is large enough, the small ones still serve the hospital's own page.
     shared = {pair: each for pair, each in pairs.items() if not is_small_group(each.patients, min_cases)} or pairs
     if not pairs:
-        return Evidence()
+        return Evidence(is_of_classes=True)
     agreement = Estimate(
         fmean(each.mean for each in shared.values()),
         _ERROR_STEP * math.ceil(fmean(each.error for each in shared.values()) / _ERROR_STEP),

@@ -13,6 +13,7 @@ import numpy as np
 from fedward.scores import CaseScores
 from fedward_node.trainer.case_table import case_table
 from fedward_node.trainer.decisions import decided
+from fedward_node.trainer.held_out_labels import revised
 from fedward_node.trainer.program import Result
 from fedward_node.trainer.subgroups import add_subgroups
 from fedward_protocol.files import write_file
@@ -114,6 +115,7 @@ class Evaluations:
     def write_table(self, model_digest: bytes, thresholds: Mapping[str, float] | None = None) -> Path | None:
         """Write the table with a row for each case, with the delivered model's scores and the label check's findings.
 
+        The stored findings about held-out cases are first revised by those scores.
         Return its path. If there are neither scores nor findings, delete any earlier table and return None.
         """
         thresholds = thresholds or {}
@@ -123,6 +125,9 @@ class Evaluations:
         if not splits and findings is None:
             self._table.unlink(missing_ok=True)
             return None
+        if findings is not None and splits:
+            findings = revised(findings, splits, self._plan)
+            write_file(self._findings, findings.model_dump_json(by_alias=True))
         write_file(self._table, case_table(splits, self._plan.evaluation, findings.cases if findings else ()))
         return self._table
 

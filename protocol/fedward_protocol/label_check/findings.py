@@ -58,6 +58,8 @@ class Findings(_Stored):
     cases: tuple[CaseFinding, ...]
     cpu_seconds: float = 0.0
     """The CPU time of this check and all earlier ones of the job together."""
+    is_revised: bool = False
+    """Whether the validation and test cases were judged again, by the delivered model."""
 
 
 def findings_path(state: Path) -> Path:

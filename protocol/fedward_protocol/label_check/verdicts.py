@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean, median
 
-from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
+from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, Cause, Estimate, Evidence
 from fedward_protocol.label_check.schedule import checks_labels, is_private
 from fedward_protocol.plan import Plan
 
@@ -120,7 +120,10 @@ def judge(
 
 def not_reported(plan: Plan) -> LabelJudgement:
     """Return the hub's statement about a site that has reported no check of its labels by the end of a job."""
-    why = "The site may have too few patients, a withdrawal, a policy that withholds the result, or an older Fedward."
+    why = f"That takes {FEWEST_PATIENTS} patients"
+    if plan.data.has_classes:
+        why = f"That takes {FEWEST_PATIENTS} validation patients in each of two classes"
+    why += ", and a site that releases the result."
     remedy = "Ask it to look at labels.html, or else at its trainer's log."
     if is_private(plan):
         why = "In a job with noise for privacy, the result stays at the hospital."

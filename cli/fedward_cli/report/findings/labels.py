@@ -70,7 +70,7 @@ def firmly_contradicted(checked: Findings) -> list[str]:
     `checked` is the result of comparing one site's labels with the model's predictions.
     """
     least = _FIRM_DOUBT_OF_CLASS if checked.evidence.is_of_classes else _FIRM_DOUBT_OF_MASK
-    return [each.case for each in checked.cases if each.doubt >= least]
+    return [each.case for each in checked.cases if each.note and each.doubt >= least]
 
 
 def label_pages(finding: Finding, out: Path) -> dict[str, Path]:

@@ -51,3 +51,9 @@ def test_a_rare_class_does_not_keep_the_swap_of_two_common_ones_at_the_site():
     is_kept = (TRUTH != 1) | (np.arange(60) < 12)
     _, evidence = check(2 - TRUTH[is_kept], LOGITS[is_kept], min_cases=5)
     assert (evidence.swapped, evidence.cause_patients, evidence.agreement.patients) == (("a", "c"), 20, 20)
+
+
+def test_a_model_that_is_merely_unsure_does_not_disagree():
+    doubts, evidence = check([0, 0], np.log([[0.05, 0.49, 0.46], [0.05, 0.9, 0.05]]))
+    assert [bool(each.note) for each in doubts] == [False, True]
+    assert evidence.is_of_classes, "or the lower limit for masks would decide which doubts are firm"
