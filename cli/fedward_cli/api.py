@@ -22,7 +22,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.installation import require
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.local.compare import comparing
-from fedward_cli.local.compare.page import PAGE, warnings_of_runs
+from fedward_cli.local.compare.page import PAGE
 from fedward_cli.local.compare.variants import choose_variants
 from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.plan import notes
@@ -304,13 +304,15 @@ def compare(
         folder=folder,
         scores=paired.scores,
         runs={(each.variant, each.result.seed): Run(each.folder, each.result) for each in outcome.completed},
-        warnings=(*warnings_of_runs(paired.runs), *paired.warnings, *notes_on(paired)),
+        warnings=(*compared.warnings, *paired.warnings, *notes_on(paired)),
     )
     if outcome.failures or not paired.is_complete:
         causes = [f"{training}: {cause}" for training, cause in outcome.failures.items()]
         raise ComparisonFailedError(comparison, [*causes, *paired.warnings])
-    for warning in comparison.warnings:
+    for warning in (*compared.warnings, *paired.warnings):
         new_view().say(f"warning: {warning}")
+    for note in notes_on(paired):
+        new_view().say(f"note: {note}")
     return comparison
 
 

@@ -78,7 +78,7 @@ def compare(
     Ctrl-C stops it. The same command resumes it, and after you add a variant or a seed, trains only what is missing.
     """
     from fedward_cli.local.compare import comparing
-    from fedward_cli.local.compare.page import SCORES, warnings_of_runs
+    from fedward_cli.local.compare.page import SCORES
     from fedward_cli.local.compare.variants import choose_variants, parse_variants
     from fedward_cli.local.request import Request
     from fedward_cli.local.run import run_training
@@ -104,7 +104,7 @@ def compare(
         request, variants, out, run_training, new_view, seeds=seeds, simulated_sites=simulated_sites
     )
     outcome, paired = compared.outcome, compared.paired
-    for warning in (*warnings_of_runs(paired.runs), *paired.warnings):
+    for warning in (*compared.warnings, *paired.warnings):
         warn(f"warning: {warning}")
     for line in (*summary_lines(tables_of(paired.scores, paired.counted)), *notes_on(paired)):
         typer.echo(printable(line))

@@ -103,7 +103,9 @@ def check(
         typer.Option(metavar="FILE", help="Write a page of slices with label outlines. It contains patient data."),
     ] = None,
     html_cases: Annotated[int, typer.Option(min=1, help="Cases of each data set on that page.")] = 12,
-    strict: Annotated[bool, typer.Option("--strict", help="Exit with 1 on warnings too.")] = False,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Exit with 1 on any warning, note or difference too.")
+    ] = False,
     layout: Layout = "auto",
     patient_pattern: PatientPattern = None,
     threads: Threads = 2,

@@ -11,13 +11,18 @@ from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.class_findings import across_sites
+from fedward_cli.jobs.findings import DataFinding, by_cause, of_notices
+from fedward_cli.report.class_table import TABULATED, class_table
+from fedward_cli.report.comparison import short_names
+from fedward_cli.report.table import Table
 from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.refusals import at_site, descriptions_for
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.comparison import compare_sites
+from fedward_protocol.datasets.comparison import compare_sites, solved_by
 from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.plan import Data
@@ -39,7 +44,37 @@ class CheckReport:
 
     @property
     def warnings(self) -> int:
+        """The number of warnings and differences in `json`, including those that need no action."""
         return len(self.differences) + sum(len(each.notices) for each in self.surveys.values())
+
+    @property
+    def names(self) -> dict[Path, str]:
+        """A short name for each data set."""
+        return dict(zip(self.surveys, short_names(list(self.surveys)), strict=True))
+
+    def class_table(self) -> Table:
+        """Return the cases of each class in each data set; the table is empty unless several have classes."""
+        names = self.names
+        found = {names[folder]: each.statistics for folder, each in self.surveys.items() if each.class_patients}
+        targets = {name: statistics.targets for name, statistics in found.items() if statistics}
+        return class_table(targets if len(targets) > 1 else {})
+
+    def causes(self) -> list[DataFinding]:
+        """Return the warnings of all data sets with each cause once, and then the notes, which need no action.
+
+        Notes about classes are left out if `class_table` shows the same.
+        """
+        names = self.names
+        surveys = {names[folder]: each for folder, each in self.surveys.items()}
+        findings = [each for name, found in surveys.items() for each in of_notices(name, found.notices)]
+        # A difference names its data sets in its message.
+        findings += [DataFinding(each.model_copy(update={"sites": ()})) for each in self.differences]
+        resampled = solved_by(resamples=True, resizes=False)
+        findings = [each.as_fact() if each.warning.code in resampled else each for each in findings]
+        merged = by_cause(across_sites(findings, surveys, self.targets))
+        tabulated = TABULATED if self.class_table() else ()
+        notes = [each for each in merged if not (each.warning.needs_action or each.warning.code in tabulated)]
+        return [*(each for each in merged if each.warning.needs_action), *notes]
 
     def json(self) -> str:
         datasets = [_document(folder, each) for folder, each in self.surveys.items()]

@@ -11,7 +11,6 @@ from typing import Any
 from fedward_cli.data.check import CheckReport
 from fedward_cli.data.text import remedy_sentence, survey_facts
 from fedward_cli.folders.synthetic import is_synthetic
-from fedward_cli.report.comparison import short_names
 from fedward_cli.report.rendering import write_private_page
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
@@ -30,7 +29,7 @@ def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
     Only the file's owner can read it.
     """
     palette: dict[str, Colour] = {}
-    names = dict(zip(report.surveys, short_names(list(report.surveys)), strict=True))
+    names = report.names
     datasets = [
         {
             "name": names[root],
@@ -48,7 +47,7 @@ def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
         report=report,
         datasets=datasets,
         problems=[(names[root], each) for root, found in report.surveys.items() for each in found.problems],
-        warnings=[(names[root], each) for root, found in report.surveys.items() for each in found.notices],
+        causes=report.causes(),
         is_synthetic=all(map(is_synthetic, report.surveys)),
         listed=listed,
         remedy_sentence=remedy_sentence,

@@ -7,15 +7,19 @@ import shlex
 import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby
 
 from fedward_cli.data.check import CheckReport
 from fedward_cli.data.split import SplitResult
 from fedward_cli.errors import visible as visible
+from fedward_cli.jobs.findings import DataFinding
+from fedward_cli.report.class_table import TABULATED
 from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.account import Account, Role
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
-from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
+from fedward_protocol.datasets.comparison import listed, per_axis
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
 
@@ -28,17 +32,32 @@ _MOST_OF_A_CODE = 4
 
 
 def check_text(report: CheckReport) -> str:
-    """Describe each data set, their differences, and the totals."""
-    blocks = [survey_text(str(folder), found) for folder, found in report.surveys.items()]
-    if sum(found.statistics is not None for found in report.surveys.values()) > 1:
+    """Describe each data set with its problems, and then each cause of a warning once."""
+    blocks = [survey_text(str(folder), replace(found, notices=[])) for folder, found in report.surveys.items()]
+    if classes := report.class_table():
+        blocks.append(f"Training and validation cases\n{textwrap.indent(str(classes), '  ')}")
+    if not report.differences and sum(found.statistics is not None for found in report.surveys.values()) > 1:
         blocks.append(differences_text(report))
-    # Spacings often differ at every site and between them, and one setting deals with all of that.
-    advice = f"\n{_remedy(RESAMPLE)}"
-    if sum(block.count(advice) for block in blocks) > 1:
-        blocks = [block.replace(advice, "") for block in blocks]
-        blocks.append(f"For all warnings about the spacing{advice}")
-    blocks.append(f"{_counted(report.problems, 'problem')}, {_counted(report.warnings, 'warning')}")
+    causes = report.causes()
+    has_several = len(report.surveys) > 1
+    if causes and has_several:
+        blocks.append("Findings")
+    for (remedy, hint), group in groupby(causes, key=lambda each: (each.remedy, each.hint)):
+        lines = [line for each in group for line in _cause(each, with_sites=has_several)]
+        setting = (" " * _INDENT + visible(line) for line in hint.splitlines())
+        blocks.append("\n".join([*lines, _remedy(remedy), *setting]))
+    warnings = sum(each.warning.needs_action for each in causes)
+    blocks.append(f"{_counted(report.problems, 'problem')}, {_counted(warnings, 'warning')}")
     return "\n\n".join(blocks)
+
+
+def _cause(finding: DataFinding, *, with_sites: bool) -> Iterator[str]:
+    warning = finding.warning
+    yield _row("warning" if warning.needs_action else "note", f"{warning.code}: {warning.message}")
+    if finding.cases:
+        yield _row("in", f"{_counted(len(finding.cases), 'case')}: {listed(finding.cases, 3)}")
+    if with_sites and warning.sites:
+        yield _row("at", ", ".join(warning.sites))
 
 
 def survey_text(title: str, found: Survey) -> str:
@@ -103,7 +122,7 @@ def split_text(result: SplitResult) -> str:
     if result.targets:
         lines.append("These data sets are for classification, and have no masks.")
     lines += _notices("left out", result.left_out)
-    lines += _notices("warning", result.notices)
+    lines += _notices("warning", [each for each in result.notices if each.code not in TABULATED])
     folder = next(iter(result.parts.values())).folder.parent
     targets = [word for name in result.targets for word in ("--target", name)]
     command = visible(f"  {shlex.join(['fedward', 'run', str(folder), *targets])}")

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
 from fedward_autoconfig.channels import are_shared
 from fedward_cli.records import DataWarning
-from fedward_cli.records.preparation import common_statement
+from fedward_cli.records.preparation import common_statement, sites_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed, solved_by
 from fedward_protocol.datasets.notices import SEE_CHECK
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Training
+
+if TYPE_CHECKING:
+    from fedward_imaging.datasets.cases import Notice
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +31,65 @@ class DataFinding:
     cases: tuple[str, ...] = ()
     hint: str = ""
 
+    @property
+    def remedy(self) -> str:
+        """The warning's remedy, for places in which `hint` follows it."""
+        return self.warning.remedy.removesuffix(SEE_CHECK) if self.hint else self.warning.remedy
+
+    def as_fact(self) -> DataFinding:
+        """Return this finding as one that needs no action."""
+        return replace(self, warning=self.warning.model_copy(update={"needs_action": False}))
+
     def __str__(self) -> str:
         warning = self.warning
         cases = f" ({listed(self.cases, 3)})" if self.cases else ""
-        advice = warning.remedy.removesuffix(SEE_CHECK) if self.hint else warning.remedy
-        remedy = "".join(f"\n    {line}" for line in (advice, self.hint) if line)
+        remedy = "".join(f"\n    {line}" for line in (self.remedy, self.hint) if line)
         return f"{listed(warning.sites)}: {warning.code}: {warning.message}{cases}{remedy}"
+
+
+def of_notices(site: str, notices: Sequence[Notice], *, are_skipped: bool = False) -> Iterator[DataFinding]:
+    """Convert a site's notices, and keep what can name its patients apart from the warning that is passed on."""
+    effect = "skipped" if are_skipped else "affected"
+    for notice in notices:
+        count = len(notice.cases)
+        message = f"{notice.message}; {count} case{'' if count == 1 else 's'} {effect}" if count else notice.message
+        warning = DataWarning(
+            code=notice.code,
+            sites=(site,),
+            message=message,
+            remedy=notice.remedy_without_setting,
+            statement=notice.message,
+            skipped=count if are_skipped else 0,
+            affected=0 if are_skipped else count,
+            alternatives=notice.alternatives,
+        )
+        yield DataFinding(warning, notice.cases, notice.setting)
+
+
+def by_cause(findings: Sequence[DataFinding]) -> list[DataFinding]:
+    """Merge the findings that ask for the same action into one, with all of their sites and cases."""
+    groups: dict[tuple[object, str], list[DataFinding]] = {}
+    for each in findings:
+        groups.setdefault((each.warning.cause, each.hint), []).append(each)
+    merged = []
+    for (_, hint), group in groups.items():
+        warnings = [each.warning for each in group]
+        code, remedy, needs_action = warnings[0].cause
+        sites, message = sites_of(warnings), common_statement(warnings)
+        warning = DataWarning(code=code, sites=sites, message=message, remedy=remedy, needs_action=needs_action)
+        # Sites can give their cases the same names.
+        cases = (
+            f"{case} at {listed(each.warning.sites)}" if len(each.warning.sites) < len(sites) else case
+            for each in group
+            for case in each.cases
+        )
+        merged.append(DataFinding(warning, tuple(dict.fromkeys(cases)), hint))
+    return merged
+
+
+def in_full(findings: Sequence[DataFinding]) -> Iterator[str]:
+    """Yield one warning with its remedy for each cause that needs action."""
+    return (f"warning: {each}" for each in by_cause(findings) if each.warning.needs_action)
 
 
 def in_brief(findings: Sequence[DataFinding]) -> Iterator[str]:
@@ -41,14 +98,8 @@ def in_brief(findings: Sequence[DataFinding]) -> Iterator[str]:
     Most messages only state what is wrong, because the run's summary says later what to do. A warning that has extra
     advice for the terminal (`Finding.hint`), such as a setting to add, is followed by its remedy and that advice.
     """
-    groups: dict[tuple[str, str, str], list[DataFinding]] = {}
-    for each in findings:
-        groups.setdefault((*each.warning.fact, each.hint), []).append(each)
-    for (code, _, hint), group in groups.items():
-        statement = common_statement([each.warning for each in group])
-        sites = tuple(dict.fromkeys(site for each in group for site in each.warning.sites))
-        warning = DataWarning(code=code, sites=sites, message=statement, remedy=group[0].warning.remedy if hint else "")
-        yield str(DataFinding(warning, tuple(case for each in group for case in each.cases), hint))
+    for each in by_cause(findings):
+        yield str(each if each.hint else replace(each, warning=each.warning.model_copy(update={"remedy": ""})))
 
 
 @dataclass(slots=True)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.findings import in_full
 from fedward_cli.jobs.job_file import JobFile
 
 _LARGEST_ANNOTATION = 200_000
@@ -50,7 +51,7 @@ def _conditions(job: JobFile) -> Iterator[str]:
         advice = "" if auto is None or auto.get("effort") == "full" else "; for GPUs, save it with --effort full"
         yield f"The file contains the choices for these folders{advice}."
     findings = job.site_data.unsolved(spec.training, spec.data.modalities) if job.site_data else []
-    yield from (f"warning: {finding}" for finding in findings)
+    yield from in_full(findings)
     yield from (f"warning: {each}" for each in job.cautions())
     if job.weights:
         yield "A hub cannot read model.initial.file; put the weights on a volume: model.initial.persistentVolumeClaim."

@@ -10,7 +10,7 @@ from typing import Any
 
 from fedward import forkserver, tensor_roles
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.findings import SiteData
+from fedward_cli.jobs.findings import SiteData, in_full
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
@@ -90,7 +90,7 @@ def caveats(job: JobFile) -> Iterator[str]:
     """Yield the lines that follow a plan: warnings about the data, notes, and what was not checked."""
     if job.site_data:
         findings = job.site_data.unsolved(job.job.spec.training, job.job.spec.data.modalities)
-        yield from (f"warning: {finding}" for finding in findings)
+        yield from in_full(findings)
     else:
         yield from (f"warning: {finding}" for finding in opt_out_findings(job))
     yield from (f"warning: {each}" for each in job.cautions())

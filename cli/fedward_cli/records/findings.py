@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from typing import Literal
 
+from pydantic import Field
+
 from fedward_cli.records.files import Record
 from fedward_protocol.datasets.comparison import listed
 
 Severity = Literal["error", "warning", "note"]
 """An error has ended the job, a warning needs action, and a note matters to whoever quotes the result."""
 SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note")
+
+CLASS_TABLE = "classes"
+"""The report's table of the classes at each site."""
 
 # The codes of the problems that only a local run can record.
 DATA_CHANGED = "DataChanged"
@@ -27,6 +32,8 @@ class Finding(Record):
     """The sites that the finding concerns; empty if it concerns the whole run."""
     message: str
     remedy: str = ""
+    shown_in: str = Field(default="", exclude_if=lambda value: not value)
+    """`CLASS_TABLE`, or the code of another finding, if pages and terminal show that instead of this finding."""
 
     @property
     def where(self) -> str:

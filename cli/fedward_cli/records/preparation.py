@@ -9,20 +9,46 @@ from typing import Any
 from pydantic import Field
 
 from fedward_cli.records.files import CONFIGURATION, WARNINGS, Record, parse
-from fedward_protocol.datasets.comparison import any_of
+from fedward_cli.records.findings import Severity
+from fedward_protocol.datasets.comparison import any_of, listed
 from fedward_protocol.datasets.data_warnings import DataWarning as DataWarning
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.statistics import TargetStatistics
+
+_NOTES = (NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.CASES_REPEATED, NoticeCode.CLASS_SHARES_DIFFER)
+"""The data warnings that a run reports only as notes, because sound data sets have them too."""
+_MOST_STATEMENTS = 6
 
 
 def common_statement(warnings: Sequence[DataWarning]) -> str:
     """Return one sentence that stands for several sites' warnings about the same problem."""
-    first = warnings[0]
-    return any_of(part for each in warnings for part in each.alternatives) or first.statement or first.message
+    groups: dict[tuple[str, str], list[DataWarning]] = {}
+    for warning in warnings:
+        groups.setdefault(warning.fact, []).append(warning)
+    everywhere = sites_of(warnings)
+    parts = []
+    for (_, statement), group in groups.items():
+        where = "" if len(sites_of(group)) in (0, len(everywhere)) else f"at {listed(sites_of(group))}, "
+        parts.append(where + (statement or any_of(part for each in group for part in each.alternatives)))
+    return listed(parts, _MOST_STATEMENTS, "; ")
+
+
+def sites_of(warnings: Sequence[DataWarning]) -> tuple[str, ...]:
+    """Return each site that one of the warnings concerns."""
+    return tuple(dict.fromkeys(site for each in warnings for site in each.sites))
+
+
+def severity_of(warning: DataWarning) -> Severity:
+    """Return whether a run shows a warning about its data as a warning, or only as a note."""
+    return "warning" if warning.needs_action and warning.code not in _NOTES else "note"
 
 
 class Warnings(Record):
     """`warnings.json`: the warnings of the data check that runs before training."""
 
     warnings: tuple[DataWarning, ...] = ()
+    classes: dict[str, tuple[TargetStatistics, ...]] = Field(default={}, exclude_if=lambda value: not value)
+    """The training and validation cases of each class, by site; empty if the job protects such counts."""
 
 
 class Choice(Record):
@@ -45,8 +71,13 @@ class Configuration(Record):
 
 def read_warnings(out: Path) -> tuple[DataWarning, ...]:
     """Read `warnings.json`, if it exists."""
+    return read_data_check(out).warnings
+
+
+def read_data_check(out: Path) -> Warnings:
+    """Read all of `warnings.json`. The record is empty if there is no such file."""
     path = out / WARNINGS
-    return parse(Warnings, path.read_bytes(), str(path)).warnings if path.exists() else ()
+    return parse(Warnings, path.read_bytes(), str(path)) if path.exists() else Warnings()
 
 
 def read_configuration(out: Path) -> Configuration | None:

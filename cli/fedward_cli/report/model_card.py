@@ -9,7 +9,9 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_baselines
+from fedward_cli.records.preparation import read_data_check
 from fedward_cli.report import data, guarantees
+from fedward_cli.report.class_table import class_table
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.paired.tables import baseline_tables
@@ -68,6 +70,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
         findings=findings_of(result, out),
+        classes=class_table(read_data_check(out).classes),
         limits=[*limits(board, result), *unit_notes(board, result)],
     )
     write_file(out / MODEL_CARD, text)

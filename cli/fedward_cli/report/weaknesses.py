@@ -154,3 +154,6 @@ _CHECKS_OF_CLASSES = (
     ),
 )
 """The same for a classifier."""
+
+POOR_MODEL = tuple(code for code, _, _ in _CHECKS)
+"""The codes of the symptoms of a poor model, the gravest first."""

@@ -49,6 +49,10 @@ class View:
 
     def say(self, text: str) -> None: ...
 
+    def say_about_data(self, text: str) -> None:
+        """Show a message about the sites' data, which a comparison leaves out for the sites that it has made up."""
+        self.say(text)
+
     def close(self) -> None: ...
 
 

@@ -24,7 +24,7 @@ from fedward_protocol.datasets.statistics import ClassStatistics, TargetStatisti
 from fedward_protocol.reasons import RefusedError
 
 _PLAIN_TARGETS = re.compile("label|class|target|category|diagnosis|finding|grade|stage|subtype")
-_FEWEST_PATIENTS = 10
+FEWEST_PATIENTS = 10
 """A class with fewer patients gets a warning, because validation then has at most two of them."""
 
 Members = Sequence[tuple[Case, str]]
@@ -102,6 +102,15 @@ def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> t
     return tuple(_target(name, members, min_cases) for name in targets)
 
 
+def patients_by_class(targets: Sequence[str], members: Members) -> dict[tuple[str, str], int]:
+    """Return the number of patients by target and class, both as `class_name` spells them. It must stay at the site."""
+    return {
+        (class_name(target), class_name(name)): _patients(group)
+        for target in targets
+        for name, group in _by_class(target, members).items()
+    }
+
+
 def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> Iterator[Notice]:
     """Warn about classes with very few patients.
 
@@ -110,11 +119,11 @@ def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> I
     for target in targets:
         groups = _by_class(target, members)
         withheld = [name for name, group in groups.items() if not _may_be_named(group, min_cases)]
-        tiny = [name for name, group in groups.items() if _patients(group) < _FEWEST_PATIENTS and name not in withheld]
+        tiny = [name for name, group in groups.items() if _patients(group) < FEWEST_PATIENTS and name not in withheld]
         # They count classes and not cases, whose number the statistics may hide.
         if tiny:
-            message = f'classes of "{target}" have fewer than {_FEWEST_PATIENTS} patients: {listed(tiny)}'
-            remedy = "Check their spelling. Unless other sites have more, add patients, or join classes."
+            message = f'classes of "{target}" have fewer than {FEWEST_PATIENTS} patients: {listed(tiny)}'
+            remedy = "Unless other sites have more, add patients, or join classes."
             yield Notice(NoticeCode.CLASS_TINY, len(tiny), message, remedy, _cases_of(tiny, groups))
         if withheld:
             message = f'classes of "{target}" have too few patients to be named outside the site'

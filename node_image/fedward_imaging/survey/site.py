@@ -34,6 +34,7 @@ from fedward_imaging.survey.classes import (
     classes_beside,
     classes_beside_masks,
     count_classes,
+    patients_by_class,
     shareable_targets,
     without_rare_findings,
 )
@@ -89,6 +90,7 @@ class Survey:
         set_aside: the number of cases that "setAside" in dataset.json excludes from all jobs.
         declared_tests: the number of usable cases that the data set holds out for testing.
         declares_patients: whether the patient of every used case is declared.
+        class_patients: the patients of `statistics` by target and class, including classes that must not be named.
     """
 
     inspection: Inspection
@@ -104,6 +106,7 @@ class Survey:
     set_aside: int = 0
     declared_tests: int = 0
     declares_patients: bool = False
+    class_patients: dict[tuple[str, str], int] = field(default_factory=dict)
 
 
 def survey(
@@ -208,6 +211,7 @@ def survey(
         notices=[*dataset.opt_out_notices(), *notices],
         problems=problems,
         sides=placed,
+        class_patients=patients_by_class(counted, members) if folder.has_classes else {},
         patients=len({each.patient for each in checked.cases if each.checked.is_usable}),
         small_groups=_small_groups([*notices, *problems], patient_of, cases, min_cases),
         account=account_of(folder, data, placed[0][0] if placed else None),

@@ -6,6 +6,7 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import combinations
 
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.data_warnings import DataWarning, between_sites
@@ -240,7 +241,16 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
         held = {site: listed((names[key] for key in keys), separator=" + ") or "none" for site, keys in counts.items()}
         message = f'the classes of "{target}" are {_by_site(held)}'
         remedy = "A site may lack a class. If two names mean the same, use one of them at every site."
-        yield between_sites(NoticeCode.CLASSES_DIFFER, lacking, message, remedy)
+        # Two names that one site uses side by side do not mean the same.
+        apart = [
+            f"{names[one]} and {names[other]}"
+            for one, other in combinations(sorted(names), 2)
+            if not any(one in own and other in own for own in counts.values())
+        ]
+        if apart:
+            message += f". No site has both {listed(apart, 3, ', or ')}"
+        needs_action = bool(apart) or not all(counts.values())
+        yield between_sites(NoticeCode.CLASSES_DIFFER, lacking, message, remedy, needs_action=needs_action)
     totals = {site: sum(filter(None, each.values())) for site, each in counts.items() if None not in each.values()}
     # Of two classes, each has the other's share.
     for key in sorted(names)[1:] if len(names) == 2 else sorted(names):
@@ -252,7 +262,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
                 "Check that the sites define the classes alike. A model can learn to recognise the site instead, "
                 "so judge it by the scores of each site."
             )
-            yield between_sites(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy)
+            yield between_sites(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy, needs_action=False)
 
 
 def _differ_strongly(first: tuple[int, int], second: tuple[int, int]) -> bool:

@@ -27,13 +27,22 @@ class DataWarning(BaseModel):
     affected: _Count = 0
     alternatives: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
     """The statements that `statement` joins, if each affected case has only some of them."""
+    needs_action: bool = Field(default=True, exclude_if=bool)
+    """False for a mere fact about the data, such as that one site lacks a class."""
+
+    @property
+    def cause(self) -> tuple[str, str, bool]:
+        """What warnings have in common if they are shown as one: they are of one kind, and ask for the same."""
+        return self.code, self.remedy, self.needs_action
 
     @property
     def fact(self) -> tuple[str, str]:
-        """The code and text that identify this warning. Sites' warnings for which both are equal are shown as one."""
+        """The code and text that identify this warning. Sites for which both are equal share one sentence."""
         return self.code, "" if self.alternatives else self.statement or self.message
 
 
-def between_sites(code: str, sites: Iterable[str], message: str, remedy: str) -> DataWarning:
+def between_sites(
+    code: str, sites: Iterable[str], message: str, remedy: str, *, needs_action: bool = True
+) -> DataWarning:
     """Return a warning that the data sets of several sites differ in a way that can harm a common model."""
-    return DataWarning(code=code, sites=tuple(sites), message=message, remedy=remedy)
+    return DataWarning(code=code, sites=tuple(sites), message=message, remedy=remedy, needs_action=needs_action)

@@ -39,7 +39,7 @@ POOR = {"dice": Mean(sum=2.4, count=6), "hd95": Mean(sum=6, count=6), "too_large
 
 def assert_same_findings(terminal, out):
     """Check that all outputs have the findings of result.json, in their order and no others, and return them."""
-    findings = read_result(out).findings
+    findings = [each for each in read_result(out).findings if not each.shown_in]
     report = html.unescape((out / "report.html").read_text("utf-8"))
     card = (out / "model-card.md").read_text("utf-8").replace("\\", "")
     codes = {terminal: r"(?m) \[(\w+)\]$", report: r'data-finding="(\w+)"', card: r"(?m)^- \*\*\w+\*\* \((\w+)\)"}
@@ -81,6 +81,33 @@ def test_each_fact_is_shown_once_and_the_gravest_first(tmp_path):
     assert (found["MasksMirrored"].message, found["MasksMirrored"].remedy) == ("They are mirrored.", "Ask.")
     assert (len(found["StrayPixels"].sites), found["StrayPixels"].message) == (3, "Stray; 6 cases affected.")
     assert "2 of 6 rounds" in found["RoundClosed"].message
+
+
+def test_sites_that_need_the_same_remedy_share_a_warning_with_each_ones_details(tmp_path):
+    sites, warnings = [], []
+    for name, label in (("north", "liver"), ("south", "spleen")):
+        verdict = LabelVerdict(reason="MasksWider", detail="", statement=f"Wider {label}.", remedy="Ask.")
+        sites += runs.site_results((name,), 6, label_check=verdict)
+        warnings.append(DataWarning(code="LabelOnBlank", sites=(name,), message=f"blank {label}", remedy="Look."))
+    write_record(tmp_path / WARNINGS, Warnings(warnings=warnings))
+
+    found = shown(tmp_path, runs.result(sites=sites))
+
+    assert len(read_result(tmp_path).findings) == 2
+    assert found["MasksWider"].message == "At north: Wider liver. At south: Wider spleen."
+    assert found["LabelOnBlank"].message == "At north, blank liver; at south, blank spleen."
+
+
+def test_a_poor_model_gets_one_warning_and_the_result_has_the_code_of_each_symptom(tmp_path):
+    sites = runs.site_results(
+        runs.SITES, 6, metrics=POOR | dict.fromkeys(("dice", "dice_liver"), Mean(sum=0.6, count=6))
+    )
+
+    found = shown(tmp_path, runs.result(sites=sites, segmentation={"regions": ["liver"]}))
+
+    assert list(found) == ["LabelNotLearnt"]
+    assert "50 %" in found["LabelNotLearnt"].message
+    assert [each.code for each in read_result(tmp_path).findings] == ["LabelNotLearnt", "PredictionsTooLarge"]
 
 
 def test_a_remedy_has_its_own_field_and_stays_in_the_released_detail(tmp_path):

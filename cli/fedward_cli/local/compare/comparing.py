@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -16,15 +16,18 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile, changed_job
 from fedward_cli.jobs.new_job import is_bundle
 from fedward_cli.jobs.overrides import Override
+from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.compare.page import write_comparison
+from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.compare.sequence import Outcome, Run, train_all
 from fedward_cli.local.compare.simulated_sites import with_simulated_sites
 from fedward_cli.local.compare.trainings import Design, Training, run_folder_of, with_seed
 from fedward_cli.local.compare.variants import FEDERATED, Variant, reference_of
+from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
+from fedward_cli.records import DataWarning, read_warnings
 from fedward_cli.report.paired.scores import PairedScores
 from fedward_cli.terminal.view import View
-from fedward_protocol.plan import Plan
 
 DEFAULT_OUT = Path("runs/comparison")
 TEST_FRACTION = 0.2
@@ -38,6 +41,7 @@ class Compared:
     outcome: Outcome
     paired: PairedScores
     page: Path | None
+    warnings: tuple[str, ...] = ()
 
 
 def compare(
@@ -78,17 +82,32 @@ def compare(
         job = _with_test_patients(request.job(), say)
         folders = job.data_folders().values()
         check_copies(folders)
-        design = Design(job, out, partial(_plan_of, job, out, say), has_own_policies=has_own_policies)
+        federated = cache(partial(_configured, job, out, say))
+        design = Design(job, out, lambda: federated().plan(), has_own_policies=has_own_policies)
         for variant in variants:
             design.check(variant)
         trainings = design.trainings(variants, seeds)
+        baselines = {each.variant.name for each in trainings if each.variant.kind != FEDERATED}
+        # A federated training checks the sites itself.
+        checked = _review_sites(federated(), out, say) if trainings[0].variant.name in baselines else None
         outcome = train_all(design, trainings, run, new_view)
         check_copies(folders)  # each run checks too, but only when it begins
         paired = PairedScores(outcome.completed, reference_of([each.variant for each in trainings]))
         # A cause may name a patient, and the page must not.
         failures = dict.fromkeys(outcome.failures, "It has failed, and the command has printed the cause.")
         failures |= dict.fromkeys(_unfinished(trainings, outcome), "It has not finished yet.")
-        return Compared(outcome, paired, write_comparison(out, paired, failures) if outcome.completed else None)
+        warnings = tuple(warnings_of_runs(paired.runs, job.data_folders(), baselines, checked))
+        page = write_comparison(out, paired, failures, warnings) if outcome.completed else None
+        return Compared(outcome, paired, page, warnings)
+
+
+def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[DataWarning, ...] | None:
+    """Show and return the warnings about the data of the user's sites; None if the job reads its data itself."""
+    plan = job.plan()
+    if not plan.model.is_built_in:
+        return None
+    review_findings(out, job, plan, job.site_data or survey_sites(job, say), say)
+    return read_warnings(out)
 
 
 def _unfinished(trainings: Sequence[Training], outcome: Outcome) -> list[str]:
@@ -113,10 +132,10 @@ def _with_test_patients(job: JobFile, say: Callable[[str], None]) -> JobFile:
     return changed_job(job, [Override("data.testFraction", TEST_FRACTION, "the default --test-fraction")], {})
 
 
-def _plan_of(job: JobFile, out: Path, say: Callable[[str], None]) -> Plan:
-    """Return the plan of the federated job, with the choices of its first run if that has begun."""
+def _configured(job: JobFile, out: Path, say: Callable[[str], None]) -> JobFile:
+    """Return the configured federated job, with the choices of its first run if that has begun."""
     seed = job.job.spec.seed
     first = changed_job(job, with_seed(job, seed), {})
     if not Folder(folder := run_folder_of(out, FEDERATED, seed)).plan.exists():
         say("reading the sites' data, to find their patients")
-    return configure_job(first, View().say, folder).plan()  # each training repeats its messages
+    return configure_job(first, View().say, folder)  # each training repeats its messages

@@ -4,33 +4,33 @@ from __future__ import annotations
 
 import base64
 import os
-from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.records import REPORT, SPLITS
 from fedward_cli.report.comparison import differing_settings
-from fedward_cli.report.findings import findings_of
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
 from fedward_cli.report.rendering import render
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import Table
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.files import write_file
 
 PAGE = "comparison.html"
 SCORES = "scores.csv"
 _CURVES = "curves"
-_MOST_OF_A_CODE = 3
 
 
-def write_comparison(out: Path, paired: PairedScores, failures: Mapping[str, str]) -> Path:
+def write_comparison(
+    out: Path, paired: PairedScores, failures: Mapping[str, str], warnings: Sequence[str] | None = None
+) -> Path:
     """Write the results into a comparison's folder, and return the page. None of these files names a patient.
 
     Args:
         failures: why a training has no model, by its name and seed.
+        warnings: the warnings of the runs; by default those of `warnings_of_runs`.
     """
     from fedward_cli.local.compare import figures  # slow, and only the extra `node` has Matplotlib
 
@@ -59,27 +59,12 @@ def write_comparison(out: Path, paired: PairedScores, failures: Mapping[str, str
         pictures={name: _address(picture) for name, picture in pictures.items()},
         settings=_settings(paired.runs),
         failures=failures,
-        warnings=[*paired.warnings, *warnings_of_runs(paired.runs)],
+        warnings=[*paired.warnings, *(warnings_of_runs(paired.runs) if warnings is None else warnings)],
         notes=[INTERVALS, *notes_on(paired)],
         reports={str(run): Path(os.path.relpath(run.folder / REPORT, out)).as_posix() for run in paired.runs},
     )
     write_file(out / PAGE, page)
     return out / PAGE
-
-
-def warnings_of_runs(runs: Sequence[Trained]) -> Iterator[str]:
-    """Yield each warning of the runs once, with the variants that have it. Of many with one code, the first few."""
-    found: dict[str, dict[str, dict[str, None]]] = defaultdict(lambda: defaultdict(dict))
-    for run in runs:
-        for finding in findings_of(run.result, run.folder):
-            if finding.severity != "note":
-                found[finding.code][str(finding)][run.variant] = None
-    for code, messages in found.items():
-        ordered = list(messages.items())
-        for message, variants in ordered[:_MOST_OF_A_CODE]:
-            yield f"{listed(variants, 4)}: {message} [{code}]"
-        if others := dict.fromkeys(name for _, variants in ordered[_MOST_OF_A_CODE:] for name in variants):
-            yield f"{listed(others, 4)}: The runs' reports have further warnings of this kind. [{code}]"
 
 
 def _settings(runs: Sequence[Trained]) -> Table:

@@ -6,7 +6,7 @@ import resource
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from statistics import fmean
 
@@ -15,13 +15,15 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import OtherRunError
 from fedward_cli.local.compare.trainings import Design, Training
-from fedward_cli.observation.progress import Progress
+from fedward_cli.local.compare.variants import FEDERATED
+from fedward_cli.observation.progress import Progress, SiteProgress
 from fedward_cli.records import Duration, Record, Result, parse, read_result, write_record
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.wording import plural
 from fedward_cli.terminal.remaining import RemainingTime, in_words
 from fedward_cli.terminal.view import View
+from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.reasons import RefusedError
 
 Run = Callable[[JobFile, Path, View], Result]
@@ -70,8 +72,10 @@ def train_all(design: Design, trainings: Sequence[Training], run: Run, new_view:
         later = len(missing) - number
         left = f"; {in_words(fmean(durations) * (later + 1))} in all" if durations else ""
         say(f"training {number} of {len(missing)}: {training}{left}")
+        is_baseline = training.variant.kind != FEDERATED
+        view = _TrainingView(new_view(), said, later=0 if durations else later, is_baseline=is_baseline)
         try:
-            result = _timed(design, training, run, _TrainingView(new_view(), said, later=0 if durations else later))
+            result = _timed(design, training, run, view)
         except (InputError, RefusedError) as error:
             outcome.failures[str(training)] = str(error)
         else:
@@ -158,10 +162,12 @@ def _failure(result: Result, folder: Path) -> str:
 class _TrainingView(View):
     """Shows one training's progress, without the messages that earlier trainings have printed.
 
-    If `later` trainings follow, it estimates their time once, from the pace of this one.
+    If `later` trainings follow, it estimates their time once, from the pace of this one. A baseline shows no
+    warnings about data and labels, because it has only parts or pools of the user's sites.
     """
 
-    def __init__(self, view: View, said: set[str], later: int) -> None:
+    def __init__(self, view: View, said: set[str], later: int, *, is_baseline: bool) -> None:
+        self._is_baseline = is_baseline
         self._view = view
         self._said = said
         self._later = later
@@ -170,7 +176,7 @@ class _TrainingView(View):
         self._own: set[str] = set()
 
     def show(self, progress: Progress) -> None:
-        self._view.show(progress)
+        self._view.show(replace(progress, sites=tuple(map(self._without_known_verdict, progress.sites))))
         now = time.monotonic()
         left = self._remaining.update(progress, now)
         if self._later and left is not None:
@@ -182,6 +188,19 @@ class _TrainingView(View):
         self._own.add(text)
         if text not in self._said:
             self._view.say(text)
+
+    def say_about_data(self, text: str) -> None:
+        if not self._is_baseline:
+            self.say(text)
+
+    def _without_known_verdict(self, site: SiteProgress) -> SiteProgress:
+        if site.label_code not in WARNINGS:
+            return site
+        verdict = f"{site.name}: {site.label_code}"
+        if self._is_baseline or verdict in self._said:
+            return replace(site, label_code="", label_message="")
+        self._own.add(verdict)
+        return site
 
     def close(self) -> None:
         self._said.update(self._own)

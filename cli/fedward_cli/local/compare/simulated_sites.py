@@ -17,6 +17,7 @@ from fedward_cli.jobs.overrides import parse_override
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request
 from fedward_cli.records import parse, write_record
+from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.wording import plural
 from fedward_protocol.plan import Data
 
@@ -70,7 +71,8 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
         if divided.declared_test_cases:
             say(f"the external site test has the data set's own {plural(divided.declared_test_cases, 'test case')}")
         for notice in (*divided.left_out, *divided.notices):
-            say(f"warning: {source}: {notice.message}. {notice.remedy_without_setting}")
+            if notice.code not in TABULATED:  # the classes are checked before the first training
+                say(f"warning: {source}: {notice.message}. {notice.remedy_without_setting}")
     else:
         _check_same_sites(record, wanted, out)
     return replace(request, source=folder)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.records import DataWarning, Finding, Result
-from fedward_cli.records.preparation import common_statement
+from fedward_cli.records.preparation import common_statement, severity_of, sites_of
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
@@ -13,8 +13,6 @@ from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.reasons import Reason
 
-_NOTES = (NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.CASES_REPEATED, NoticeCode.CLASS_SHARES_DIFFER)
-"""The data warnings that are reported only as notes, because sound data sets have them too."""
 _OF_MOVED_MASKS = (NoticeCode.MASKS_MISPLACED, NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.LABEL_ON_BLANK)
 _SYMPTOMS: Mapping[str, Sequence[str]] = {
     Cause.MIRRORED: _OF_MOVED_MASKS,
@@ -56,17 +54,19 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
 
 
 def of_warnings(warnings: Sequence[DataWarning]) -> Iterator[Finding]:
-    """Convert data warnings to findings, and merge those that differ only in their site and their number of cases."""
-    groups: dict[tuple[str, str, str], list[DataWarning]] = {}
+    """Convert data warnings to findings, and merge those of one kind that ask for the same action."""
+    groups: dict[tuple[str, str, bool], list[DataWarning]] = {}
     for warning in warnings:
-        groups.setdefault((*warning.fact, warning.remedy), []).append(warning)
-    for (code, _, remedy), group in groups.items():
+        groups.setdefault(warning.cause, []).append(warning)
+    for (code, remedy, _), group in groups.items():
         counts = {"skipped": sum(each.skipped for each in group), "affected": sum(each.affected for each in group)}
+        if len({each.sites for each in group}) < len(group):
+            counts["affected"] = 0  # a case can be in several of its site's warnings, so the sum would be too high
         effects = [f"{plural(count, 'case')} {effect}" for effect, count in counts.items() if count]
         yield Finding(
             code=code,
-            severity="note" if code in _NOTES else "warning",
-            sites=tuple(dict.fromkeys(site for each in group for site in each.sites)),
+            severity=severity_of(group[0]),
+            sites=sites_of(group),
             message=sentence("; ".join([common_statement(group), *effects])),
             remedy=remedy,
         )

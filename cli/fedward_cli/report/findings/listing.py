@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from fedward_cli.privacy.spent import protections
-from fedward_cli.records import RESULT, Finding, Result, read_rounds, read_warnings, write_record
-from fedward_cli.records.findings import RESULT_OUTDATED, SEVERITIES, WRONG_LABELS_LEARNT
+from fedward_cli.records import RESULT, Finding, Result, read_rounds, write_record
+from fedward_cli.records.findings import CLASS_TABLE, RESULT_OUTDATED, SEVERITIES, WRONG_LABELS_LEARNT
+from fedward_cli.records.preparation import read_data_check
+from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.data import filters
 from fedward_cli.report.findings.course import course_findings
 from fedward_cli.report.findings.data_sets import data_findings
 from fedward_cli.report.findings.labels import label_findings
 from fedward_cli.report.scoreboard import score_findings, scoreboard
-from fedward_cli.report.weaknesses import model_findings
+from fedward_cli.report.weaknesses import POOR_MODEL, model_findings
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.label_check.evidence import Cause
 
@@ -25,11 +27,16 @@ They mean that a patient's opt-out may have been ignored, or that all other find
 
 
 def findings_of(result: Result, out: Path) -> tuple[Finding, ...]:
-    """Return the findings of a run of any release, the gravest first.
+    """Return the findings to show for a run of any release: each cause once, and the gravest first.
 
     Raises:
         InputError: a record in the run's folder is damaged.
     """
+    return tuple(each for each in _all_findings(result, out) if not each.shown_in)
+
+
+def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
+    checked = read_data_check(out)
     board = scoreboard(result)
     applied = filters(read_rounds(out))
     found = _merged(
@@ -38,17 +45,19 @@ def findings_of(result: Result, out: Path) -> tuple[Finding, ...]:
             *course_findings(result, out),
             *model_findings(board, result, applied),
             *protections(result, applied),
-            *data_findings(result, read_warnings(out)),
+            *data_findings(result, checked.warnings),
             *score_findings(board),
         ]
     )
-    return tuple(sorted(found, key=_gravity))
+    if checked.classes:
+        found = [_beside_class_table(each) for each in found]
+    return tuple(sorted(_with_one_poor_model(found), key=_gravity))
 
 
 def write_result(out: Path, result: Result) -> Result:
     """Write `result.json`, with the findings once the run has ended, and return what was written."""
     if result.state != "Running":
-        result = result.model_copy(update={"findings": findings_of(result, out)})
+        result = result.model_copy(update={"findings": _all_findings(result, out)})
     write_record(out / RESULT, result)
     return result
 
@@ -61,4 +70,32 @@ def _merged(findings: Iterable[Finding]) -> list[Finding]:
     sites: dict[Finding, set[str]] = {}
     for finding in findings:
         sites.setdefault(finding.model_copy(update={"sites": ()}), set()).update(finding.sites)
-    return [fact.model_copy(update={"sites": tuple(sorted(names))}) for fact, names in sites.items()]
+    causes: dict[Finding, list[Finding]] = {}
+    for fact, names in sites.items():
+        cause = fact.model_copy(update={"message": ""}) if names and fact.remedy else fact
+        causes.setdefault(cause, []).append(fact.model_copy(update={"sites": tuple(sorted(names))}))
+    return [_joined(group) if group[1:] else group[0] for group in causes.values()]
+
+
+def _joined(group: Sequence[Finding]) -> Finding:
+    """Return one finding for sites that need the same remedy, but whose figures differ."""
+    sites = tuple(sorted({site for each in group for site in each.sites}))
+    parts = (each.message if each.sites == sites else f"At {each.where}: {each.message}" for each in group)
+    return group[0].model_copy(update={"sites": sites, "message": " ".join(parts)})
+
+
+def _beside_class_table(finding: Finding) -> Finding:
+    is_fact = finding.severity == "note" and finding.code in TABULATED
+    return finding.model_copy(update={"shown_in": CLASS_TABLE}) if is_fact else finding
+
+
+def _with_one_poor_model(findings: Sequence[Finding]) -> Iterator[Finding]:
+    """Yield the findings, with all symptoms of a poor model stated by the first of them."""
+    symptoms = [each for each in findings if each.code in POOR_MODEL]
+    for finding in findings:
+        if finding not in symptoms:
+            yield finding
+        elif finding is symptoms[0]:
+            yield finding.model_copy(update={"message": " ".join(each.message for each in symptoms)})
+        else:
+            yield finding.model_copy(update={"shown_in": symptoms[0].code})

@@ -1,0 +1,72 @@
+"""Decide which of the sites' warnings about their classes still need action when all sites are seen together."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from fedward_cli.jobs.findings import DataFinding
+from fedward_cli.records import DataWarning
+from fedward_imaging.survey import Survey
+from fedward_imaging.survey.classes import FEWEST_PATIENTS
+from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+
+_Key = tuple[str, str]
+"""A target and one of its classes, both as `class_name` spells them."""
+
+
+def across_sites(
+    findings: Sequence[DataFinding],
+    surveys: Mapping[str, Survey],
+    wanted: Wanted | None = None,
+    external: Collection[str] = (),
+) -> list[DataFinding]:
+    """Return the findings, with those about a site's rare classes as mere facts if other sites make up for them.
+
+    Args:
+        wanted: the classes that the job names, by target.
+        external: the sites that do not train.
+    """
+    if len(surveys) < 2 or not any(each.class_patients for each in surveys.values()):
+        return list(findings)
+    training = {site: each for site, each in surveys.items() if site not in external}
+    known = {key for each in training.values() for key in _named(each)}
+    known.update((class_name(target), class_name(name)) for target, own in (wanted or {}).items() for name in own)
+    reviewed = []
+    for finding in findings:
+        warning = finding.warning
+        is_fact = warning.code == NoticeCode.CLASS_TINY
+        if warning.code == NoticeCode.LABEL_NAME_WITHHELD:
+            is_fact = all(known.issuperset(surveys[site].class_patients) for site in warning.sites)
+        reviewed.append(finding.as_fact() if is_fact else finding)
+    return [*reviewed, *_rare_everywhere(training)]
+
+
+def _named(survey: Survey) -> dict[_Key, str]:
+    """Return the classes that a site names in its statistics, each in words."""
+    targets = survey.statistics.targets if survey.statistics else ()
+    return {
+        (class_name(target.name), class_name(each.name)): f"{target.name}={each.name}" if targets[1:] else each.name
+        for target in targets
+        for each in target.classes
+    }
+
+
+def _rare_everywhere(surveys: Mapping[str, Survey]) -> Iterator[DataFinding]:
+    """Yield a warning about the classes that are rare at all sites together. What a site withholds is not counted."""
+    named = {site: _named(survey) for site, survey in surveys.items() if survey.class_patients}
+    patients: Counter[_Key] = Counter()
+    for site, own in named.items():
+        patients.update({key: surveys[site].class_patients[key] for key in own})
+    rare = {key: name for own in named.values() for key, name in own.items() if patients[key] < FEWEST_PATIENTS}
+    if not rare:
+        return
+    warning = DataWarning(
+        code=NoticeCode.CLASS_TINY,
+        sites=tuple(site for site, own in named.items() if own.keys() & rare),
+        message=f"classes have fewer than {FEWEST_PATIENTS} patients to learn from in all: {listed(rare.values())}",
+        remedy="Add patients, or join each with a similar class.",
+    )
+    yield DataFinding(warning)

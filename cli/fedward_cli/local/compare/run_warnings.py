@@ -1,0 +1,83 @@
+"""Reduce the warnings of a comparison's runs to one for each cause, about the sites that the user has."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from fedward_cli.records import DataWarning, Finding, read_warnings
+from fedward_cli.records.findings import LABELS_CONTRADICTED
+from fedward_cli.report.findings import findings_of, label_pages
+from fedward_cli.report.findings.data_sets import of_warnings
+from fedward_cli.report.paired.scores import Trained
+from fedward_cli.report.weaknesses import POOR_MODEL
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.label_check.verdicts import WARNINGS
+
+
+@dataclass(slots=True)
+class _Cause:
+    """The first warning of a cause with its run, and the variants that have the same or a similar one."""
+
+    finding: Finding
+    run: Trained
+    same: dict[str, None] = field(default_factory=dict)
+    similar: dict[str, None] = field(default_factory=dict)
+
+    def covers(self, other: Finding) -> bool:
+        own = self.finding
+        if own.code in POOR_MODEL and other.code in POOR_MODEL:
+            return True
+        asks_the_same = (own.remedy or own.message) == (other.remedy or other.message)
+        return own.code == other.code and asks_the_same and set(other.sites) <= set(own.sites)
+
+
+def warnings_of_runs(
+    runs: Sequence[Trained],
+    sites: Collection[str] | None = None,
+    baselines: Collection[str] = (),
+    checked: Sequence[DataWarning] | None = None,
+) -> Iterator[str]:
+    """Yield each cause of the runs' warnings once, with the variants that have it.
+
+    Args:
+        sites: the user's sites. Any other site of a run is a pool of their cases.
+        baselines: the variants that train at one site, or on a pool.
+        checked: the warnings about the user's sites, which count if no federated run has checked them.
+    """
+    federated = [run for run in runs if run.variant not in baselines]
+    if not federated:
+        yield from (f"{each} [{each.code}]" for each in of_warnings(checked or ()) if each.severity != "note")
+    causes: list[_Cause] = []
+    for run in sorted(runs, key=lambda each: each.variant in baselines):
+        settled: set[str] = set()
+        if run.variant in baselines and (federated or checked is not None):
+            settled.update(each.code for each in read_warnings(run.folder))
+        if run.variant in baselines and federated:  # only a model of all sites can compare their labels
+            settled.update((*WARNINGS, LABELS_CONTRADICTED))
+        for finding in findings_of(run.result, run.folder):
+            if finding.severity != "note" and finding.code not in settled:
+                own = tuple(site for site in finding.sites if sites is None or site in sites)
+                _add(causes, finding.model_copy(update={"sites": own}), run)
+    yield from map(_text, causes)
+
+
+def _add(causes: list[_Cause], finding: Finding, run: Trained) -> None:
+    cause = next((each for each in causes if each.covers(finding)), None)
+    if cause is None:
+        cause = _Cause(finding, run)
+        causes.append(cause)
+    variants = cause.same if finding == cause.finding else cause.similar
+    variants[run.variant] = None
+
+
+def _text(cause: _Cause) -> str:
+    finding, folder = cause.finding, cause.run.folder
+    parts = [str(finding)]
+    if pages := label_pages(finding, folder).values():
+        parts.append(f"The cases are in {listed((f'{folder.name}/{page}' for page in pages), 2)}.")
+    if all(each.code != finding.code for each in read_warnings(folder)):  # all variants share the data
+        similar = [name for name in cause.similar if name not in cause.same]
+        others = f", and similarly in {listed(similar, 4)}" if similar else ""
+        parts.append(f"Found in {listed(cause.same, 4)}{others}.")
+    return f"{' '.join(parts)} [{finding.code}]"

@@ -1,0 +1,32 @@
+"""Show and store what the check before a local training has found in the sites' data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from fedward_cli.jobs.findings import SiteData, in_brief
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.privacy.account import allowance_of
+from fedward_cli.records import WARNINGS, Warnings, write_record
+from fedward_cli.records.preparation import severity_of
+from fedward_protocol.plan import Plan
+
+
+def review_findings(out: Path, job: JobFile, plan: Plan, found: SiteData, say: Callable[[str], None]) -> None:
+    """Show the warnings that the plan leaves unsolved, and store them in `out` with the notes and the classes."""
+    findings = found.unsolved(plan.training, plan.data.modalities)
+    for line in in_brief([each for each in findings if severity_of(each.warning) == "warning"]):
+        say(f"warning: {line}")
+    classes = {site: each.targets for site, each in found.statistics.items() if each.targets}
+    warnings = tuple(each.warning for each in findings)
+    write_record(out / WARNINGS, Warnings(warnings=warnings, classes=classes if _may_count(job, plan) else {}))
+
+
+def _may_count(job: JobFile, plan: Plan) -> bool:
+    """Return whether the report may have exact counts of classes.
+
+    They would undermine noise, and subtracting the validation cases from them could reveal a group below `minCases`.
+    """
+    allowances = (allowance_of(plan, site, job.policies[site].spec) for site in plan.sites)
+    return all(each.has_label_check and each.min_cases <= 1 for each in allowances)

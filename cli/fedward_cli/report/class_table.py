@@ -1,0 +1,32 @@
+"""Tabulate how many cases of each class the sites have."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from fedward_cli.report.table import UNKNOWN, Table
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.statistics import TargetStatistics
+
+TABULATED = (
+    NoticeCode.CLASS_TINY,
+    NoticeCode.CLASSES_DIFFER,
+    NoticeCode.CLASS_SHARES_DIFFER,
+    NoticeCode.LABEL_NAME_WITHHELD,
+)
+"""The codes of the data warnings that the table replaces, unless they need action."""
+
+
+def class_table(sites: Mapping[str, Sequence[TargetStatistics]]) -> Table:
+    """Return a table with a row for each class, and a column for each site."""
+    has_several = len({class_name(target.name) for targets in sites.values() for target in targets}) > 1
+    rows: dict[tuple[str, str], list[str]] = {}
+    for column, targets in enumerate(sites.values(), 1):
+        for target in targets:
+            for each in target.classes:
+                name = f"{target.name}: {each.name}" if has_several else each.name
+                key = (class_name(target.name), class_name(each.name))
+                row = rows.setdefault(key, [name] + [UNKNOWN] * len(sites))
+                row[column] = "withheld" if each.cases is None else str(each.cases)
+    return Table(["class", *sites], [rows[key] for key in sorted(rows)])
