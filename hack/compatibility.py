@@ -9,7 +9,8 @@ import argparse
 import gc
 import os
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,17 +25,7 @@ Member = griffe.Object | griffe.Alias
 OFFERED = ("fedward", "fedward_cli.api", "fedward_cli.data.split", "fedward_protocol.plan")
 """The modules that the manual offers to programs. Their names cannot be in `ACCEPTED`, and their defaults must stay."""
 
-_IN_THE_LOG = "printing is now up to `prediction.log`, because a prediction from Python prints nothing"
-ACCEPTED = {
-    "fedward_cli.prediction.batch.Inputs": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.print_line": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.show_doubts": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.show_failure": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.with_progress": _IN_THE_LOG,
-    "fedward_cli.prediction.output.Output": _IN_THE_LOG,
-    "fedward_cli.report.classifier.confusion_table": "a report now has a matrix for each target",
-    "fedward_node.gateway.outgoing.Outgoing": "without its privacy checks, it would release what a policy forbids",
-}
+ACCEPTED: dict[str, str] = {}
 """The internal names that have changed since the last release, each with the reason why the old form cannot stay."""
 
 
@@ -100,7 +91,7 @@ def _compare(released: Member, successor: Member | None) -> Iterator[Break]:
     if successor is not None:
         after.members[released.name] = _resolved(successor)
     for change in griffe.find_breaking_changes(before, after):
-        if change.kind is griffe.BreakageKind.CLASS_REMOVED_BASE and _inherits(change.obj, change.old_value[0]):
+        if change.kind is griffe.BreakageKind.CLASS_REMOVED_BASE and _keeps_bases(change.obj, change.old_value):
             continue
         values = (change.old_value, change.new_value)
         parameter = next((f"({each.name})" for each in values if isinstance(each, griffe.Parameter)), "")
@@ -109,13 +100,26 @@ def _compare(released: Member, successor: Member | None) -> Iterator[Break]:
             yield found
 
 
-def _inherits(child: griffe.Class, base: str | griffe.Expr) -> bool:
-    """Return whether a class has a base through the classes between them, which griffe does not look at."""
+def _keeps_bases(child: griffe.Class, released: Sequence[str | griffe.Expr]) -> bool:
+    """Return whether a class still has its released bases.
 
-    def path(each: str | griffe.Expr) -> str:
-        return each if isinstance(each, str) else each.canonical_path
+    griffe compares only the paths of the direct bases, so it misses a base that has moved, or that is now inherited
+    through another class.
+    """
+    modules = child.modules_collection
+    inherited = {_definition(base, modules) for each in (child, *child.mro()) for base in each.bases}
+    return all(_definition(base, modules) in inherited for base in released)
 
-    return any(path(each) == path(base) for ancestor in child.mro() for each in ancestor.bases)
+
+def _definition(base: str | griffe.Expr, modules: griffe.ModulesCollection) -> str:
+    """Return the path at which a class is defined today. A class of another package keeps the given path."""
+    path = base if isinstance(base, str) else base.canonical_path
+    module, _, name = path.rpartition(".")
+    for place in (module, *(successors(module) or ())):
+        candidate = RENAMED.get(f"{place}.{name}", f"{place}.{name}")
+        with suppress(KeyError, griffe.AliasResolutionError):
+            return _resolved(modules[candidate]).canonical_path
+    return path
 
 
 def _resolved(member: Member) -> Member:

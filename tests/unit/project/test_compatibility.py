@@ -4,6 +4,8 @@ import pytest
 from hack.compatibility import find_breaks, load
 
 RUN = "def run(program, rounds=5): ...\n"
+BASE = "class Base(Exception): ...\n"
+CHILD = "class Child(Base): ...\n"
 
 
 def packages(tree, files):
@@ -38,6 +40,17 @@ def packages(tree, files):
             {"fedward_operator/kube/client.py": "Object = dict"},
             {"fedward_operator/kube/client.py": "", "fedward_operator/manifests.py": ""},
             ["fedward_operator.kube.client.Object"],
+        ),
+        (
+            {"fedward_cli/other.py": BASE + CHILD},
+            {"fedward_cli/other.py": "from fedward_cli.errors import Base\n" + CHILD, "fedward_cli/errors.py": BASE},
+            [],
+        ),
+        ({"fedward_cli/saving.py": BASE + CHILD}, {"fedward_cli/jobs/saving.py": BASE + CHILD}, []),
+        (
+            {"fedward_cli/other.py": BASE + CHILD},
+            {"fedward_cli/other.py": BASE + "class Child: ..."},
+            ["fedward_cli.other.Child"],
         ),
     ],
 )
