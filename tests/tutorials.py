@@ -34,9 +34,13 @@ def commands(page, heading=None):
     return re.findall(r"^ *\$ ((?:.*\\\n)*.*)", text(page, heading), re.MULTILINE)
 
 
+def blocks(language, page, heading=None):
+    """Return the texts of the blocks of code in a language."""
+    return re.findall(rf"^```{language}\n(.*?)^```", text(page, heading), re.MULTILINE | re.DOTALL)
+
+
 def yaml_blocks(page, heading=None):
-    """Return the texts of the blocks of YAML."""
-    return re.findall(r"^```yaml\n(.*?)^```", text(page, heading), re.MULTILINE | re.DOTALL)
+    return blocks("yaml", page, heading)
 
 
 def add_values(file, *blocks):

@@ -27,7 +27,7 @@ from fedward_protocol.datasets.inspection import Inspection, Report
 pytestmark = pytest.mark.cluster
 
 POLICY = yaml.safe_load(yaml_blocks("how-to/hospital-admin.md", "Policy")[0])["policy"]
-(JOB,) = (yaml.safe_load(block) for block in yaml_blocks("../README.md") if "kind: FederatedJob" in block)
+JOB = next(yaml.safe_load(block) for block in yaml_blocks("../README.md") if "kind: FederatedJob" in block)
 SYSTEM = ("system-1", "system-2")
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 

@@ -1,7 +1,6 @@
 """The manual's programs export a bundle to ONNX from outside its folder, and ONNX Runtime agrees with `predict`."""
 
 import json
-import re
 import runpy
 import sys
 from pathlib import Path
@@ -10,7 +9,7 @@ import numpy as np
 import onnxruntime
 import pytest
 from PIL import Image
-from tests.releases import ROOT
+from tests import tutorials
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.test_classifier_bundle import untrained_bundle, write_scans
 from tests.unit.node.trainer import program_agent as agent
@@ -21,7 +20,8 @@ from fedward_protocol.tensors import read_tensors, write_tensors
 
 pytestmark = [pytest.mark.torch, pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore:Converting a tensor")]
 
-SEGMENTATION, CLASSIFIER = re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/how-to/onnx.md").read_text())
+SEGMENTATION, CLASSIFIER = "A segmentation", "A classifier"
+"""The headings of the manual's two programs."""
 DYN_UNET = {"kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2, 2], "filters": [4, 8, 8]}
 
 
@@ -29,7 +29,8 @@ DYN_UNET = {"kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size"
 def export(tmp_path, monkeypatch):
     """Return a function that runs a program beside a bundle, and returns its variables and the exported model."""
 
-    def run(program, bundle):
+    def run(heading, bundle, scan="scan.png"):
+        program = tutorials.blocks("python", "how-to/onnx.md", heading)[0].replace("scan.png", str(scan))
         monkeypatch.chdir(bundle.parent)
         monkeypatch.syspath_prepend(bundle.parent)
         Path("export.py").write_text(program)
@@ -110,7 +111,7 @@ def test_a_classifier_gives_the_probabilities_of_predict(patch, trained_blocks, 
         models.save(tmp_path / "scans/short.nii.gz", models.draw()[0][4:12, 4:12, 4:12], models.AFFINE)
     results = api.predict(bundle, tmp_path / "scans", out=tmp_path / "out").scans
 
-    variables, session = export(CLASSIFIER.replace("scan.png", str(results[0].scan)), bundle)
+    variables, session = export(CLASSIFIER, bundle, results[0].scan)
 
     assert len(results) > 1
     for result in results:
