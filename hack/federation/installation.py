@@ -55,19 +55,14 @@ class Site:
 
 
 class Installation:
-    """The clusters and sites of one federation, with their state in `folder`.
+    """The clusters and sites of one federation, with their state in `folder`."""
 
-    With `throttles`, each trainer is held to half a core, so that a round lasts long enough to be interrupted.
-    """
-
-    def __init__(self, folder: Path, images: Mapping[str, Path], *, throttles: bool = False) -> None:
+    def __init__(self, folder: Path, images: Mapping[str, Path]) -> None:
         found = binaries()
         assert found is not None
         build(found.parent, FOR_NODES)
         self.folder, self._binaries, self._images = folder, found, dict(images)
         self.hub, self.hospital = hub_and_hospital(found, folder)
-        for cluster in (self.hub, self.hospital):
-            cluster.machine.throttles = throttles
         self.sites = {
             site.name: site
             for site in (

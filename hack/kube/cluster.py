@@ -55,7 +55,6 @@ class Cluster:
         folder = self._folder / network.name
         dns = essentials.dns_address(self.network.host.services)
         machine = Machine(self._binaries, folder, network, self.plane, dns)
-        machine.throttles = self.machine.throttles
         with ExitStack() as afterwards:
             # The kubelet that starts last gets the device plugins back.
             afterwards.callback(self.machine.start_kubelet)

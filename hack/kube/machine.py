@@ -22,17 +22,12 @@ _SHARES = 4 * 1024
 
 
 class Machine:
-    """A node of a cluster.
-
-    Attributes:
-        throttles: whether a kubelet that starts from now on enforces the CPU limits of containers.
-    """
+    """A node of a cluster."""
 
     def __init__(self, binaries: Path, folder: Path, namespace: Namespace, plane: ControlPlane, dns: str) -> None:
         self._binaries, self._folder, self._namespace, self._plane = binaries, folder, namespace, plane
         self._dns = dns
         self.name = namespace.name
-        self.throttles = False
         self.runtime = ContainerRuntime(
             folder / "containerd", cache().parent.parent / "nodes" / namespace.name, namespace
         )
@@ -115,7 +110,7 @@ class Machine:
             "cgroupDriver": "cgroupfs",
             "cgroupRoot": f"/{self.name}",
             # The trainers' limits are low so that all fit one node. Enforced, they leave cores idle.
-            "cpuCFSQuota": self.throttles,
+            "cpuCFSQuota": False,
             "failCgroupV1": False,
             "failSwapOn": False,
             "clusterDNS": [self._dns],

@@ -35,7 +35,7 @@ def real_nodes():
 
 
 @pytest.fixture(scope="session")
-def bare(real_nodes, request):
+def bare(real_nodes):
     """Two clusters with the hospitals' data and Fedward's images, but no installation."""
     if binaries() is None:
         pytest.skip(MISSING)
@@ -44,8 +44,7 @@ def bare(real_nodes, request):
     for left in (folder, Path("/run/fedward")):  # by a killed run
         unmount_below(left)
         shutil.rmtree(left, ignore_errors=True)
-    has_faults = any(item.get_closest_marker("thorough") for item in request.session.items)
-    made = Installation(folder, archives(), throttles=has_faults)
+    made = Installation(folder, archives())
     try:
         made.start()
         yield made

@@ -26,26 +26,32 @@ ROUNDS = {"count": 3, "quorum": "66%", "minSites": 2, "deadline": "3m", "grace":
 
 
 @pytest.fixture
-def running(federation, request):
-    """A job in its second round; `request.param` overrides fields of its spec."""
+def running(federation, pausing, request):
+    """A job that stays in its second round until `resume`; `request.param` overrides fields of its spec."""
     name = f"fault-{next(_numbers)}"
-    federation.apply(name, **{"rounds": ROUNDS, "training": TRAINING} | getattr(request, "param", {}))
-    federation.wait_for_round(name, 2)
-    yield federation, name
-    federation.hub.kubectl("delete", "fjob", name, "-n", RESEARCH)
+    for pause in pauses(federation):
+        pause.touch()
+    try:
+        federation.apply(name, **{"rounds": ROUNDS, "model": pausing} | getattr(request, "param", {}))
+        federation.wait_for_round(name, 2)
+        yield federation, name
+    finally:
+        resume(federation)
+        federation.hub.kubectl("delete", "fjob", name, "-n", RESEARCH, "--ignore-not-found")
 
 
-TRAINING = {
-    "localEpochs": 4,
-    "batchSize": 1,
-    "optimizer": {"name": "Adam", "lr": 2e-3},
-    "loss": "DiceCE",
-    "patch": [32, 32, 32],
-}
+def pauses(federation):
+    return [federation.folder / "data" / site / "pause-2" for site in federation.sites]
+
+
+def resume(federation):
+    for pause in pauses(federation):
+        pause.unlink(missing_ok=True)
 
 
 def completes(federation, name):
-    """Wait until the job completes, and return its status."""
+    """Let the job go on, wait until it completes, and return its status."""
+    resume(federation)
     status = federation.wait_for_end(name)
     shown = federation.hub.kubectl("get", "fjob,sjob,pods", "-A", "-o", "wide")
     assert ended(status) == "Completed", f"{status}\n{shown}"
@@ -129,23 +135,27 @@ def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(fede
         assert not np.array_equal(masked[name], values)
 
 
-@pytest.mark.parametrize("seconds", [60, pytest.param(600, marks=pytest.mark.slow)])
-def test_a_job_completes_after_a_hospitals_network_was_down(running, seconds):
+OUTAGE_S = 60
+
+
+@pytest.mark.parametrize("running", [{"rounds": ROUNDS | {"deadline": "45s"}}], indirect=True)
+def test_a_job_completes_after_a_hospitals_network_was_down_beyond_the_deadline(running):
     federation, name = running
     network = federation.hospital.network
     network.cut()
     try:
-        ends_at = time.monotonic() + seconds
+        resume(federation)
+        ends_at = time.monotonic() + OUTAGE_S
         # Two of the three hospitals are offline, so the round waits for them.
         wait_until("it is disconnected", lambda: federation.connected()["north"][0], is_it=lambda it: it == "False")
-        wait_until("the outage ends", lambda: time.monotonic() > ends_at, seconds + PATIENCE_S)
+        wait_until("the outage ends", lambda: time.monotonic() > ends_at, OUTAGE_S + PATIENCE_S)
     finally:
         network.mend()
     completes(federation, name)
 
 
 WIDE = {"network": {"name": "UNet", "args": {"channels": [32, 64, 128], "strides": [2, 2], "num_res_units": 1}}}
-"""A network whose updates have three chunks, so that an upload can be interrupted."""
+"""A network whose updates have three chunks, so that an upload can be interrupted. Its job never pauses."""
 
 
 @pytest.mark.parametrize("running", [{"model": WIDE}], indirect=True)
@@ -199,6 +209,7 @@ def test_a_job_completes_after_a_volume_was_full(running):
     ballast = volume(federation.hub, RESEARCH, f"{name}-aggregator") / "ballast"
     fill(ballast)
     try:
+        resume(federation)
         wait_until(
             "an update is refused",
             lambda: "StorageFull" in federation.hub.kubectl("logs", "-n", RESEARCH, f"job/{name}-aggregator-1"),
@@ -223,14 +234,13 @@ def test_a_job_completes_after_helm_has_changed_an_annotation_in_all_charts(runn
     completes(federation, name)
 
 
-@pytest.mark.parametrize("running", [{"training": TRAINING | {"localEpochs": 100}}], indirect=True)
 def test_a_job_completes_after_a_certificate_expired(running):
     federation, name = running
     hospital = federation.hospital
     scale = ("scale", "-n", "north", "deployment/fedward-site-operator")
     federation.upgrade_hub("--set", "sites.certificateLife=45s")
     hospital.kubectl("delete", "secret", "fedward-gateway-tls", "-n", "north")
-    # With a grace period, so that it releases its Lease: the job could end while a successor waits for that.
+    # With a grace period, so that it releases its Lease to its successor.
     hospital.kubectl("delete", "pods", "-n", "north", "-l", "fedward.io/component=site-operator")
     try:
         wait_until("a short-lived certificate", lambda: expires_in(hospital), is_it=lambda left: 0 < left < 60)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hack.federation.installation import GPU, RESEARCH, ended, example, pods
+from hack.federation.installation import GPU, RESEARCH, ended, pods
 from hack.kube.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
@@ -50,17 +50,20 @@ def test_a_job_without_gpus_trains_on_cpus_or_is_refused_as_configured(federatio
     assert ended(federation.wait_for_end("on-cpu")) == "Completed"
 
 
-def test_a_failed_gpu_is_not_allocated_and_waiting_jobs_have_a_reason(federation, submit):
+def test_a_failed_gpu_is_not_allocated_and_waiting_jobs_have_a_reason(federation, submit, pausing):
     wait_until("both are allocatable", lambda: allocatable(federation), is_it=lambda it: it == "2")
     before = len(federation.gpus.allocations)
-    submit("first", ["north"], training=example()["spec"]["training"] | {"localEpochs": 12})
-    (devices,) = wait_until("the first has its GPU", lambda: federation.gpus.allocations[before:])
+    devices = []
+    pause = federation.folder / "data/north/pause-1"
+    pause.touch()
     try:
+        submit("first", ["north"], model=pausing)
+        (devices,) = wait_until("the first has its GPU", lambda: federation.gpus.allocations[before:])
         for device in devices:
             federation.gpus.set_health(device, False)
         wait_until("one is left", lambda: allocatable(federation), is_it=lambda it: it == "1")
-        submit("second", ["north"])
-        submit("third", ["north"])
+        submit("second", ["north"], model=pausing)
+        submit("third", ["north"], model=pausing)
         seen = wait_until(
             "a waiting job has a reason",
             lambda: {name: federation.site_of(name, "north").get("reason") for name in ("first", "second", "third")},
@@ -69,6 +72,7 @@ def test_a_failed_gpu_is_not_allocated_and_waiting_jobs_have_a_reason(federation
         )
         assert seen["first"] not in ("GpuUnschedulable", "WaitingForTurn"), "a running job continues"
     finally:
+        pause.unlink()
         for device in devices:
             federation.gpus.set_health(device, True)
     for name in ("first", "second", "third"):
