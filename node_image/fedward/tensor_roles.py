@@ -24,10 +24,11 @@ def write_roles(model: Model, left_out: Sequence[str] = ()) -> None:
         return
     # A module with its own named_parameters(), or a tensor without storage, must not fail the job.
     with suppress(TypeError, RuntimeError):
-        write_file(Path(os.environ[VARIABLE]), json.dumps(_roles(model) | {"leftOut": list(left_out)}))
+        write_file(Path(os.environ[VARIABLE]), json.dumps(roles_of(model) | {"leftOut": list(left_out)}))
 
 
-def _roles(model: Model) -> dict[str, list[str]]:
+def roles_of(model: Model) -> dict[str, list[str]]:
+    """Return the names of a model's "frozen" and "tied" tensors."""
     module = unwrapped(model)
     frozen = []
     if hasattr(module, "named_parameters"):

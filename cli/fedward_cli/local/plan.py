@@ -19,6 +19,7 @@ from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
+from fedward_cli.local.chosen_model import describe_chosen_model, is_chosen
 from fedward_cli.local.preparation import estimated_preparation, memory_warnings
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment, preloaded, running_shared_server
 from fedward_cli.tasks import unused_fields
@@ -50,7 +51,7 @@ def plan_document(job: JobFile) -> str:
         spec = job.job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True)
         return dump_all([{"spec": spec}])
     plan = job.check_local().plan() if job.policies else job.plan()
-    model = None if _missing_packages(job) else create_first_model(plan, job.path)
+    model = None if _missing_packages(job) else _first_model(job, plan)
     document: dict[str, Any] = {"plan": shown_plan(plan)}
     if job.policies:
         document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
@@ -188,6 +189,10 @@ def _scores_left_out(spec: FederatedJobSpec) -> Iterator[str]:
             f"{len(spec.data.regions)} regions have {scores} scores, and a site may report "
             f"{spec.evaluation.most_metrics}; to get them all, set evaluation.maxMetrics to {scores}"
         )
+
+
+def _first_model(job: JobFile, plan: Plan) -> FirstModel:
+    return describe_chosen_model(job, plan) if is_chosen(job, plan) else create_first_model(plan, job.path)
 
 
 def create_first_model(plan: Plan, source: Path) -> FirstModel:

@@ -10,6 +10,7 @@ import numpy as np
 import torch
 
 import fedward
+from fedward.models import Arrays, Model
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.classification.cases import Features, Pictures, classes_in, load_features, load_pictures
 from fedward_imaging.classification.examples import write_examples as write_examples
@@ -53,10 +54,7 @@ def main() -> None:
     """Check the job's settings, then train the classifier at this site: only a linear head, or the whole network."""
     job = fedward.job()
     plan = Plan.model_validate(job.plan)
-    conflicts = classifier.conflicts(plan.model, plan.data, plan.training)
-    for field, text in (*conflicts, *misplaced_fields(plan.model.built_in_task, plan.sections)):
-        raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
-    check_patient_pattern(plan.data)
+    _check_settings(plan)
     reuse_freed_memory()
     if classifier.architecture_of(plan.model).is_frozen:
         _train_head(job, plan)
@@ -64,14 +62,33 @@ def main() -> None:
         _train_network(job, plan)
 
 
-def _train_head(job: fedward.Job, plan: Plan) -> None:
-    """Train a linear head on a frozen backbone. Only the head is exchanged, because each site has the backbone."""
+def untrained_model(plan: Plan) -> Model:
+    """Check the job's settings, and return the model that it exchanges, without pretrained weights."""
+    _check_settings(plan)
+    return _first_head(plan) if classifier.architecture_of(plan.model).is_frozen else Network(plan)
+
+
+def _check_settings(plan: Plan) -> None:
+    conflicts = classifier.conflicts(plan.model, plan.data, plan.training)
+    for field, text in (*conflicts, *misplaced_fields(plan.model.built_in_task, plan.sections)):
+        raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
+    check_patient_pattern(plan.data)
+
+
+def _first_head(plan: Plan) -> Arrays:
     counts = classifier.logit_counts(plan.data)
     is_private = plan.training.differential_privacy is not None
     first = head.first_head if is_private else exact_fit.first_tensors
     tensors = first(classifier.case_features(plan.data, plan.training), sum(counts))
     if plan.training.prediction_checks:
         tensors[VALIDATION_PROFILE] = first_rows(regions=0)
+    return tensors
+
+
+def _train_head(job: fedward.Job, plan: Plan) -> None:
+    """Train a linear head on a frozen backbone. Only the head is exchanged, because each site has the backbone."""
+    is_private = plan.training.differential_privacy is not None
+    tensors = _first_head(plan)
     if not job.folders:
         fedward.connect(tensors)
     device, threads = prepare_device()

@@ -36,6 +36,7 @@ with without_optional_packages():
     from fedward_imaging.segmentation.inference import predict, slices_of
     from fedward_imaging.segmentation.label_check.masks import check_masks
     from fedward_imaging.segmentation.networks import NETWORKS, add_backbone, build_network, check_network, initialise
+    from fedward_imaging.segmentation.specification import check_settings
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train, try_step
     from fedward_imaging.segmentation.transforms import Examples
     from fedward_imaging.segmentation.validation import compare, evaluate, new_tally, score_cases
@@ -58,6 +59,7 @@ __all__ = [
     "main",
     "predict",
     "train",
+    "untrained_model",
     "write_examples",
 ]
 
@@ -126,6 +128,13 @@ def main() -> None:
             calibration.contribute(network, task, checkpoint.state.get("rows"))
         if not task.stopped:
             task.submit(network, len(cases.training), metrics, **(reported or _report(task, checkpoint, private)))
+
+
+def untrained_model(plan: Plan) -> torch.nn.Module:
+    """Check the job's settings, and return its network with random weights. The patch is not tried."""
+    check_patient_pattern(plan.data)
+    check_settings(plan)
+    return build_network(plan)
 
 
 def _network_on(device: torch.device, job: fedward.Job, plan: Plan) -> torch.nn.Module:
