@@ -32,9 +32,14 @@ class MissingReleaseError(RuntimeError):
     """The checkout lacks a release's commit."""
 
 
+def cache_folder() -> Path:
+    """Return the folder, outside the checkout, into which releases are unpacked."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fedward" / "releases"
+
+
 def unpacked(release: str) -> Path:
     """Return the source tree of a release. Raise MissingReleaseError if the checkout lacks that commit."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fedward" / "releases"
+    cache = cache_folder()
     tree = cache / release
     if tree.is_dir():
         return tree

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import typer.main
 
-pytest_plugins = ["tests.brief", "tests.properties", "tests.timing"]
+pytest_plugins = ["tests.brief", "tests.kept", "tests.properties", "tests.timing"]
 
 STARTUP = Path(__file__).with_name("startup")
 if str(STARTUP) not in os.environ.get("PYTHONPATH", ""):  # a worker has inherited it

@@ -7,18 +7,24 @@ from pathlib import Path
 
 import pytest
 from hack import releases
-from hack.releases import FEDWARD, RELEASES, ROOT, VERSIONS
+from hack.releases import FEDWARD, ROOT, VERSIONS
 
-__all__ = ["FEDWARD", "NEWEST", "RELEASES", "ROOT", "VERSIONS", "environment", "run_python", "since", "unpacked"]
-
-NEWEST = tuple(VERSIONS)[-2:]
-"""The versions with which CI runs mixed federations. Those with older ones are marked `thorough`."""
+__all__ = [
+    *("FEDWARD", "RELEASES", "ROOT", "VERSIONS"),
+    *("each_since", "environment", "run_command", "run_python", "since", "unpacked"),
+]
 
 
 def since(version: str) -> list[str]:
     """Return a version and all later ones."""
     versions = list(VERSIONS)
     return versions[versions.index(version) :]
+
+
+def each_since(version: str) -> list:
+    """Return these versions as a test's parameters. CI takes the oldest and the newest; the others are `thorough`."""
+    versions = since(version)
+    return [pytest.param(each, marks=pytest.mark.thorough if each in versions[1:-1] else ()) for each in versions]
 
 
 def unpacked(release: str) -> Path:
@@ -42,3 +48,9 @@ def run_python(version: str, code: str, *arguments: str | Path) -> None:
     release = VERSIONS[version]
     command = [sys.executable, "-c", code, *arguments]
     subprocess.run(command, env=environment(release), cwd=unpacked(release), check=True)
+
+
+def run_command(version: str, *arguments: str | Path) -> None:
+    """Run a release's `fedward` command."""
+    done = subprocess.run([*FEDWARD, *arguments], env=environment(VERSIONS[version]), capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr

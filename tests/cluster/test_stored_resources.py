@@ -212,7 +212,7 @@ def check_dump_is_restored(run, dump):
     assert running["model"]["round"] == completed["model"]["round"] == 1
 
 
-@pytest.mark.parametrize("version", releases.since("0.2.0"))
+@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
 def test_resources_of_a_release_keep_every_field_and_its_dump_restores_the_same_jobs(tmp_path, version):
     commit = releases.VERSIONS[version]
     tree, dump = releases.unpacked(commit), tmp_path / "hub.json"

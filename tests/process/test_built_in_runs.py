@@ -37,9 +37,7 @@ def fedward(*arguments):
     return done.stdout + done.stderr
 
 
-def begin_and_finish(release, out, *arguments):
-    """Interrupt a release in its second round, and give today's code the same command."""
-    arguments = ("run", *arguments, "--out", out)
+def interrupt_in_second_round(release, out, arguments):
     environment = releases.environment(release)
     (out.parent / "pynvml.py").write_text(NO_NVML)
     environment["PYTHONPATH"] += f"{os.pathsep}{out.parent}"
@@ -48,6 +46,13 @@ def begin_and_finish(release, out, *arguments):
         old.send_signal(signal.SIGINT)
         old.communicate()
     assert read_result(out).state == "Stopped"
+
+
+def begin_and_finish(release, kept, *arguments):
+    """Interrupt a release in its second round, and give today's code the same command."""
+    out = kept.path / "out"
+    arguments = ("run", *arguments, "--out", out)
+    kept.once(interrupt_in_second_round, release, out, arguments)
     plan = (out / "run/plan.json").read_bytes()
     closed = read_closed(out)
     in_process.fedward("report", out)
@@ -64,28 +69,30 @@ def begin_and_finish(release, out, *arguments):
 
 @pytest.mark.extended
 @pytest.mark.usefixtures("segmentation_server")
-def test_an_automatic_run_that_e22cf7d8_began_is_finished(tmp_path):
-    site = write_site(tmp_path / "north")
-    labels = begin_and_finish("e22cf7d8", tmp_path / "out", site, f"--rounds={ROUNDS}", "--set=training.localSteps=4")
+@pytest.mark.parametrize("release", [releases.VERSIONS["0.2.0"], releases.RELEASES[-1]])
+def test_an_automatic_run_that_a_release_began_is_finished(kept, release):
+    site = write_site(kept.path / "north")
+    labels = begin_and_finish(release, kept, site, f"--rounds={ROUNDS}", "--set=training.localSteps=4")
     assert dict(labels) == LABELS
 
 
 @pytest.mark.extended
 @pytest.mark.usefixtures("segmentation_server")
-def test_a_run_without_a_source_that_6f818f8_began_is_finished(tmp_path):
-    site = write_site(tmp_path / "north")
-    labels = begin_and_finish("6f818f8", tmp_path / "out", site, *(f"--set={each}" for each in SMALL))
+@pytest.mark.thorough
+def test_a_run_without_a_source_that_6f818f8_began_is_finished(kept):
+    site = write_site(kept.path / "north")
+    labels = begin_and_finish("6f818f8", kept, site, *(f"--set={each}" for each in SMALL))
     assert dict(labels) == LABELS
 
 
 @pytest.mark.extended
 @pytest.mark.usefixtures("segmentation_server")
-def test_a_run_that_91788e6_began_is_finished(tmp_path):
-    list(write_sites(tmp_path, [Site("north", (4, 0), (1, 0), blur=0, noise=0.05)], 16))
-    job = tmp_path / "job.yaml"
-    job.write_text(dump_all(load_job(None, SMALL, {"north": tmp_path / "north"}).documents))
+def test_a_run_that_91788e6_began_is_finished(kept):
+    list(write_sites(kept.path, [Site("north", (4, 0), (1, 0), blur=0, noise=0.05)], 16))
+    job = kept.path / "job.yaml"
+    job.write_text(dump_all(load_job(None, SMALL, {"north": kept.path / "north"}).documents))
 
-    labels = begin_and_finish("91788e6", tmp_path / "out", job)
+    labels = begin_and_finish("91788e6", kept, job)
 
     assert labels == [("wt", 2), ("tc", 1), ("et", 3)]
 

@@ -105,7 +105,7 @@ def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_pat
 
 @pytest.mark.extended
 def test_the_masks_of_the_newest_releases_cancel_todays(tmp_path):
-    old = dict(zip(("gateway-east", "gateway-north"), releases.NEWEST, strict=True))
+    old = dict(zip(("gateway-east", "gateway-north"), list(releases.VERSIONS)[-2:], strict=True))
     model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
     check_model(model, SITES)
     assert [updates[site].nbytes for site in SITES] == pytest.approx([23 * HEAD_NBYTES] * 3, rel=0.001)
@@ -121,13 +121,7 @@ def test_a_new_site_works_with_an_old_hub(tmp_path):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("old", [["aggregator"], ["gateway-north", "trainer-north"]], ids=["hub", "site"])
-@pytest.mark.parametrize(
-    "version",
-    [
-        pytest.param(each, marks=() if each in releases.NEWEST else pytest.mark.thorough)
-        for each in releases.since("0.2.0")
-    ],
-)
+@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
 def test_a_release_exchanges_only_changes_with_this_one(tmp_path, version, old):
     model, updates = run_mixed(tmp_path, of_version(version, *old), *ALONE)
     check_model(model, ["north"])

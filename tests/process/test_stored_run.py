@@ -1,7 +1,6 @@
 """The folder of a run of an earlier release, with its journal, ledger, audit log and kept model, opens today."""
 
 import json
-import subprocess
 
 import pytest
 from tests import releases
@@ -28,19 +27,13 @@ NOISY = (
 )
 
 
-def run_release(version, *arguments):
-    environment = releases.environment(releases.VERSIONS[version])
-    done = subprocess.run([*releases.FEDWARD, *arguments], env=environment, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
-@pytest.mark.parametrize("version", releases.since("0.2.0"))
+@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
 def test_it_is_reported_hands_out_its_model_and_takes_more_rounds(tmp_path, version):
     out = tmp_path / "out"
     job = documents(tmp_path).path
     job.write_text(job.read_text() + "  keepModels: 1\n")  # the file ends with the policy of south
     run = ("run", job, *(f"--set={each}" for each in SETTINGS), "--out", out)
-    run_release(version, *run, "--rounds=2")
+    releases.run_command(version, *run, "--rounds=2")
     before, rounds, logged = read_result(out), read_closed(out), verify(out / "audit/south")
     assert (before.score is None) == (version == "0.2.0"), "the release wrote it"
 
@@ -72,11 +65,11 @@ def values(scores):
 
 
 @pytest.mark.torch
-def test_noisy_scores_and_subgroups_of_version_0_4_stay_the_same_and_stay_spent(tmp_path):
-    folder = Folder(tmp_path / "out")
-    site = write_site_with_subgroups(tmp_path / "north")
+def test_noisy_scores_and_subgroups_of_version_0_4_stay_the_same_and_stay_spent(kept):
+    folder = Folder(kept.path / "out")
+    site = write_site_with_subgroups(kept.path / "north")
     run = ("run", site, *(f"--set={each}" for each in NOISY), "--out", folder.out)
-    run_release("0.4.0", *run, "--rounds=2")
+    kept.once(releases.run_command, "0.4.0", *run, "--rounds=2")
     written = json.loads((folder.out / "result.json").read_text())
     logged = verify(folder.audit("north"))
 
@@ -97,7 +90,7 @@ def test_noisy_scores_and_subgroups_of_version_0_4_stay_the_same_and_stay_spent(
     assert sum(each.scores for each in periods) > sum(each.scores_without_noise for each in periods) == 0
 
     # A hub has only the journal, from which `fedward report` computes the scores of a cluster's job.
-    fetched = Folder(tmp_path / "fetched")
+    fetched = Folder(kept.path / "fetched")
     fetched.make()
     fetched.plan.write_bytes(folder.plan.read_bytes())
     with reading(folder.aggregator, plan) as left:

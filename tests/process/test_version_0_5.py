@@ -4,8 +4,9 @@ import shutil
 
 import numpy as np
 import pytest
+from tests import releases
+from tests.kept import kept_folder
 from tests.process.in_process import fedward
-from tests.process.test_stored_run import run_release
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.test_prediction_checks import UNFAMILIAR, save, write_new_scans
 from tests.unit.imaging.classification.factories import draw
@@ -43,10 +44,16 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def root(tmp_path_factory):
+def kept():
+    with kept_folder(__name__) as folder:
+        yield folder
+
+
+@pytest.fixture(scope="module")
+def root(kept):
     """The site has over 50 training scans, from which on that version sent their covariance."""
     published(MOBILENET_V3)
-    root = tmp_path_factory.mktemp("version-0-5")
+    root = kept.path
     for number in range(66):
         picture = draw(number, "benign", "round")
         save(root / f"data/imagesTr/case{number:02}_0000.png", picture)
@@ -55,7 +62,7 @@ def root(tmp_path_factory):
     (root / "data/split.json").unlink()
     write_new_scans(root / "scans")
     (root / "job.yaml").write_text(JOB)
-    run_release("0.5.0", "run", root / "job.yaml", "--out", root / "out")
+    kept.once(releases.run_command, "0.5.0", "run", root / "job.yaml", "--out", root / "out")
     fedward("models", "get", "lesions", "--from", root / "out/run/gateways/north", "--out", root / "kept")
     return root
 
@@ -90,7 +97,7 @@ def test_the_check_of_labels_is_shown(root, tmp_path):
 @pytest.mark.usefixtures("segmentation_server")
 def test_the_run_keeps_its_erasure_and_takes_more_rounds_without_the_covariance(root, tmp_path):
     folder = Folder(shutil.copytree(root / "out", tmp_path / "out"))
-    run_release("0.5.0", "audit", "patient", "case07", "--from", folder.out, "--erase")
+    releases.run_command("0.5.0", "audit", "patient", "case07", "--from", folder.out, "--erase")
     logged = verify(folder.audit("north"))
     assert "No copy" in fedward("audit", "patient", "case07", "--from", folder.out)
 

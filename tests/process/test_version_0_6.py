@@ -5,7 +5,6 @@ import shutil
 import pytest
 from tests import releases
 from tests.process.in_process import fedward
-from tests.process.test_stored_run import run_release
 from tests.process.test_version_0_5 import JOB, profile_values
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.test_prediction_checks import UNFAMILIAR, save, write_new_scans
@@ -40,8 +39,9 @@ pod.log.close()
 """
 
 
-def train_and_predict(root, *settings):
+def train_and_predict(kept, *settings):
     """Let the release train into `out` and predict into `then`, and return the arguments of its run."""
+    root = kept.path
     for number in range(24):
         picture = draw(number, "benign", "round")
         save(root / f"data/imagesTr/case{number:02}_0000.png", picture)
@@ -51,8 +51,8 @@ def train_and_predict(root, *settings):
     write_new_scans(root / "scans")
     (root / "job.yaml").write_text(JOB)
     run = ("run", root / "job.yaml", *(f"--set={each}" for each in settings), "--out", root / "out")
-    run_release("0.6.0", *run)
-    run_release("0.6.0", "predict", root / "out", root / "scans", "--out", root / "then")
+    kept.once(releases.run_command, "0.6.0", *run)
+    kept.once(releases.run_command, "0.6.0", "predict", root / "out", root / "scans", "--out", root / "then")
     return run
 
 
@@ -70,12 +70,12 @@ def unfamiliar(results):
 
 
 @pytest.mark.usefixtures("segmentation_server")
-def test_a_model_with_a_coarse_profile_notes_the_same_scans_and_takes_more_rounds(tmp_path):
+def test_a_model_with_a_coarse_profile_notes_the_same_scans_and_takes_more_rounds(kept):
     published(MOBILENET_V3)
-    run = train_and_predict(tmp_path)
-    assert unfamiliar(tmp_path / "then") == ["stripes"]
-    check_predictions_are_the_same(tmp_path)
-    folder = Folder(tmp_path / "out")
+    run = train_and_predict(kept)
+    assert unfamiliar(kept.path / "then") == ["stripes"]
+    check_predictions_are_the_same(kept.path)
+    folder = Folder(kept.path / "out")
     logged = verify(folder.audit("north"))
 
     fedward(*run, "--rounds=3")
@@ -85,14 +85,14 @@ def test_a_model_with_a_coarse_profile_notes_the_same_scans_and_takes_more_round
     assert profile_values(folder.bundle / "models/model.safetensors") > 0
 
 
-def test_a_private_head_predicts_the_same_and_keeps_its_epsilon(tmp_path):
+def test_a_private_head_predicts_the_same_and_keeps_its_epsilon(kept):
     published(DINOV2_SMALL)
-    train_and_predict(tmp_path, *PRIVATE_HEAD)
-    check_predictions_are_the_same(tmp_path)
+    train_and_predict(kept, *PRIVATE_HEAD)
+    check_predictions_are_the_same(kept.path)
 
-    fedward("report", tmp_path / "out")
+    fedward("report", kept.path / "out")
 
-    assert "ε = 8" in (tmp_path / "out/report.html").read_text("utf-8")
+    assert "ε = 8" in (kept.path / "out/report.html").read_text("utf-8")
 
 
 def test_an_archive_of_the_audit_log_restores_a_lost_ledger(tmp_path):

@@ -91,14 +91,14 @@ def test_the_same_command_resumes_and_continues_the_stored_plan(begun, name):
 
 @pytest.mark.torch
 @pytest.mark.extended
-def test_a_model_and_its_bundle_predict_the_same_voxels(tmp_path):
-    write_site(tmp_path / "north")
-    releases.run_python("0.2.0", DELIVER_AND_PREDICT, tmp_path)
+def test_a_model_and_its_bundle_predict_the_same_voxels(kept):
+    write_site(kept.path / "north")
+    kept.once(releases.run_python, "0.2.0", DELIVER_AND_PREDICT, kept.path)
 
     for name in ("automatic", "resampled", "cta"):
-        before = voxels(tmp_path / name / "labels/a.nii.gz")
+        before = voxels(kept.path / name / "labels/a.nii.gz")
         assert len(np.unique(before)) > 1
-        bundle = (tmp_path / name / "model/bundle").rename(tmp_path / name / "bundle")
-        for model in (tmp_path / name / "model", bundle):
-            assert predict(model, tmp_path / "scans", "--out", tmp_path / "today", "--overwrite") == 0
-            assert np.array_equal(voxels(tmp_path / "today/a.nii.gz"), before), model
+        bundle = (kept.path / name / "model/bundle").rename(kept.path / name / "bundle")
+        for model in (kept.path / name / "model", bundle):
+            assert predict(model, kept.path / "scans", "--out", kept.path / "today", "--overwrite") == 0
+            assert np.array_equal(voxels(kept.path / "today/a.nii.gz"), before), model

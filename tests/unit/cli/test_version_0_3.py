@@ -24,8 +24,8 @@ from fedward_protocol.datasets.inspection import Report
 from fedward_protocol.job_token import verify
 from fedward_protocol.plan import Data
 
-VERSIONS = releases.since("0.3.0")
-SLICE_NETWORKS = {"0.3.0": "ResNetUNet", "0.4.0": "MobileNetUNet", "0.5.0": "MobileNetUNet", "0.6.0": "MobileNetUNet"}
+VERSIONS = releases.each_since("0.3.0")
+SLICE_NETWORKS = {"0.3.0": "ResNetUNet"} | dict.fromkeys(releases.since("0.4.0"), "MobileNetUNet")
 """What each version's automatic jobs train on slices."""
 SETTINGS = {
     "segmentation": ("north", ["model.auto={}"]),
@@ -180,22 +180,22 @@ def test_a_job_token_is_valid(stored):
 @pytest.mark.torch
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.extended
-def test_segmentations_and_a_classifier_predict_the_same(tmp_path, version):
+def test_segmentations_and_a_classifier_predict_the_same(kept, version):
     def classes(folder):
         with (folder / "predictions.csv").open(encoding="utf-8-sig", newline="") as file:
             return [(row["predicted"], float(row["probability_malignant"])) for row in csv.DictReader(file)]
 
-    write_pictures(tmp_path / "pictures", 0, 2)
-    releases.run_python(version, DELIVER_AND_PREDICT, tmp_path, SLICE_NETWORKS[version])
+    write_pictures(kept.path / "pictures", 0, 2)
+    kept.once(releases.run_python, version, DELIVER_AND_PREDICT, kept.path, SLICE_NETWORKS[version])
 
-    for folder in (tmp_path / "volumes", tmp_path / "slices"):
+    for folder in (kept.path / "volumes", kept.path / "slices"):
         before = voxels(folder / "labels/a.nii.gz")
         assert len(np.unique(before)) > 1
-        assert predict(folder / "model", tmp_path / "scans", "--out", folder / "labels today") == 0
+        assert predict(folder / "model", kept.path / "scans", "--out", folder / "labels today") == 0
         assert np.array_equal(voxels(folder / "labels today/a.nii.gz"), before), folder.name
 
-    bundle = Folder(tmp_path / "classifier").bundle
-    assert predict(bundle, tmp_path / "pictures/images", "--out", tmp_path / "classes today") == 0
-    then, today = classes(tmp_path / "classes"), classes(tmp_path / "classes today")
+    bundle = Folder(kept.path / "classifier").bundle
+    assert predict(bundle, kept.path / "pictures/images", "--out", kept.path / "classes today") == 0
+    then, today = classes(kept.path / "classes"), classes(kept.path / "classes today")
     assert len({probability for _, probability in then}) == 2
     assert today == [(name, pytest.approx(probability, abs=1e-3)) for name, probability in then]

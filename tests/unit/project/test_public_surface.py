@@ -45,6 +45,19 @@ OFFERED = {
         "fedward_cli.data.split": {"Part", "SplitResult", "split_dataset"},
         "fedward_protocol.plan": {"Plan"},
     },
+    "0.7.0": {
+        "fedward": {
+            *("Case", "Federation", "Job", "Scan", "Scores", "Split", "Task"),
+            *("classification", "connect", "job", "per_case"),
+        },
+        "fedward_cli.api": {
+            *("InputError", "Measurement", "Run", "RunFailedError", "open_run", "run"),
+            *("ComparedScore", "Comparison", "ComparisonFailedError", "compare"),
+            *("PredictedClass", "PredictedRegion", "Prediction", "PredictionFailedError", "Predictions", "predict"),
+        },
+        "fedward_cli.data.split": {"Part", "SplitResult", "split_dataset"},
+        "fedward_protocol.plan": {"Plan"},
+    },
 }
 """The Python names of each release's manual, by module. Before 0.3.0, every public name was offered."""
 ENTRY_POINTS = ("fedward_node.trainer.__main__", "fedward_imaging.training.pretrained")

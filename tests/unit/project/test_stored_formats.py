@@ -21,6 +21,7 @@ from fedward_protocol.encodings.patches import apply_patches
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.job_token import Budget, PatientBudget, verify
 from fedward_protocol.plan import Plan
+from fedward_protocol.privacy.composition import JobLoss
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile
 
@@ -90,7 +91,15 @@ for encoding in given["encodings"]:
     write_patch(out / f"{encoding}.patch", before, after, encoding)
     apply_patches(out / "before", [out / f"{encoding}.patch"], out / f"{encoding}.patched", encoding)
 """
-WRITERS = {"early 0.1.0": INVITATION, "0.1.0": TOKEN_LEDGER_AND_PLANS, "0.2.0": PACKED}
+RESERVATION = """
+from datetime import UTC, datetime, timedelta
+from fedward_node.gateway.ledger import Ledger
+from fedward_protocol.privacy.composition import JobLoss
+
+token = job_token(expires=datetime.now(UTC) + timedelta(days=1), **given["token"])
+Ledger(out / "reserved.db").reserve(token, JobLoss(5, 1e-6, None))
+"""
+WRITERS = {"early 0.1.0": INVITATION, "0.1.0": TOKEN_LEDGER_AND_PLANS, "0.2.0": PACKED, "0.7.0": RESERVATION}
 """The code that writes the formats which exist since a version."""
 
 
@@ -132,7 +141,7 @@ def written(tmp_path_factory):
 
 
 @pytest.mark.charts
-@pytest.mark.parametrize("version", releases.VERSIONS)
+@pytest.mark.parametrize("version", releases.each_since("early 0.1.0"))
 def test_an_invitation_installs_todays_chart(written, version):
     if helm.helm() is None:
         pytest.skip(helm.MISSING)
@@ -156,13 +165,13 @@ def test_an_invitation_installs_todays_chart(written, version):
     assert "MIIB" in text
 
 
-@pytest.mark.parametrize("version", releases.since("0.1.0"))
+@pytest.mark.parametrize("version", releases.each_since("0.1.0"))
 def test_a_job_token_is_valid_with_all_its_limits(written, version):
     token = verify((written(version) / "token").read_bytes(), KEY.public_key(), NOW, "north")
     assert token == job_token(**token_fields(version))
 
 
-@pytest.mark.parametrize("version", releases.since("0.1.0"))
+@pytest.mark.parametrize("version", releases.each_since("0.1.0"))
 def test_a_ledger_keeps_what_was_spent_and_enforces_both_budgets(written, version, tmp_path):
     expected = json.loads((written(version) / "spent.json").read_text())
     ledger = Ledger(shutil.copy(written(version) / "ledger.db", tmp_path))
@@ -178,7 +187,7 @@ def test_a_ledger_keeps_what_was_spent_and_enforces_both_budgets(written, versio
     assert of_updates.value.reason is of_patients.value.reason is Reason.BUDGET_SPENT
 
 
-@pytest.mark.parametrize("version", releases.since("0.1.0"))
+@pytest.mark.parametrize("version", releases.each_since("0.1.0"))
 def test_the_example_jobs_load_and_resume_the_plans_that_the_release_made_of_them(written, version):
     examples = example_jobs(version)
     assert any(map(needs_no_data, examples.values()))
@@ -189,7 +198,7 @@ def test_the_example_jobs_load_and_resume_the_plans_that_the_release_made_of_the
             assert job.plan_to_resume(stored) == stored, path.name
 
 
-@pytest.mark.parametrize("version", releases.since("0.2.0"))
+@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
 def test_packed_updates_and_patches_are_read_as_the_release_read_them(written, version, tmp_path):
     folder = written(version)
     layout = TensorFile(folder / "before").layout
@@ -200,3 +209,18 @@ def test_packed_updates_and_patches_are_read_as_the_release_read_them(written, v
                 assert update.read(spec.name, 0, spec.size).tobytes() == then[spec.name].tobytes(), encoding
         apply_patches(folder / "before", [folder / f"{encoding}.patch"], tmp_path / encoding, encoding)
         assert (tmp_path / encoding).read_bytes() == (folder / f"{encoding}.patched").read_bytes()
+
+
+@pytest.mark.parametrize("version", releases.each_since("0.7.0"))
+def test_a_reserved_budget_is_kept_from_other_jobs_until_its_job_ends(written, version, tmp_path):
+    ledger = Ledger(shutil.copy(written(version) / "reserved.db", tmp_path))
+    first = job_token(**token_fields(version))
+    other = first.model_copy(update={"job": first.job.model_copy(update={"uid": "another"})})
+    assert ledger.reservations(first.dataset) == {first.job.uid: JobLoss(5, 1e-6, None)}
+
+    with pytest.raises(RefusedError) as refused:
+        ledger.reserve(other, JobLoss(5, 1e-6, None))
+    assert refused.value.reason is Reason.BUDGET_SPENT
+
+    ledger.end_reservation(first.job.uid, first.attempt)
+    ledger.reserve(other, JobLoss(5, 1e-6, None))

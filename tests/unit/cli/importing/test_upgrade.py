@@ -27,7 +27,7 @@ def import_with(version, source, out, state, *options):
     subprocess.run(command, env=releases.environment(releases.VERSIONS[version]), check=True, capture_output=True)
 
 
-@pytest.mark.parametrize("version", releases.since("0.2.0"))
+@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
 def test_an_import_is_continued_with_its_stored_rules_and_pseudonyms(run, source, out, tmp_path, version):
     write_study(source, 1, {"Leber": LIVER, "Lesion 1": INSIDE})
     (tmp_path / "rules.yaml").write_text(RULES)
