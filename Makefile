@@ -1,5 +1,7 @@
 # Everything runs in .venv, which `make setup` fills from the locked, hashed requirements.
 SLOWEST ?= 0
+# List the tests of the first stage that take more CPU seconds than this; 0 lists none.
+CPU_OVER ?= 0
 # tests/conftest.py counts them from cores and memory.
 WORKERS ?= auto
 COMPILE ?= --compile-bytecode
@@ -14,18 +16,24 @@ PYTEST := OMP_NUM_THREADS=1 $(BIN)/pytest -q --slowest=$(SLOWEST)
 # Each file stays in one worker, which shares its runs. In the order of their names, the short files come last.
 BY_FILE := --dist loadfile --no-loadscope-reorder
 NO_CLUSTERS := --ignore=tests/cluster --ignore=tests/e2e
+# The two stages of the tests that need no Kubernetes. pyproject.toml explains the markers.
+REGULAR := not extended and not thorough
+FIRST_STAGE := (smoke or not process and not heavy) and $(REGULAR)
+SECOND_STAGE := (process or heavy) and not smoke and $(REGULAR)
 QUICK := tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
 # Collecting all tests imports torch and much else, in each worker.
-marked = $$(grep -rl --include='test_*.py' 'mark\.$(1)' tests | LC_ALL=C sort)
+marked = $$(grep -rlE --include='test_*.py' 'mark\.($(1))' tests | LC_ALL=C sort)
 # Show a check's output only if it fails. The option --quiet of mkdocs would also turn off --strict.
 quietly = output=$$({ $(1); } 2>&1) && echo "$@: passed" || { printf '%s\n' "$$output"; exit 1; }
 # Tests start thousands of interpreters, and each would compile Fedward again.
 unexport PYTHONDONTWRITEBYTECODE
+# Checkouts share this cache, because most of it describes libraries.
+export MYPY_CACHE_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/mypy
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports compatibility unit process unit-and-process cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
+.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process test-all cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -56,14 +64,15 @@ demo: $(DEMO_READY) ## four simulated hospitals train one model on synthetic MRI
 	  $(foreach site,north south east west,--site $(site)=data/synthetic-mri/$(site))
 
 check: lint imports ## a first answer: style, imports, and the unit tests of protocol, operator and aggregator
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and not process and not extended' $(QUICK)
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and $(FIRST_STAGE)' $(QUICK)
 
 # One session collects and imports once. mypy and mkdocs use one core each, and run beside it.
-test: lint imports ## every check, and the unit and process tests; needs no Kubernetes
-	@$(MAKE) --no-print-directory -j 3 unit-and-process types compatibility docs
-	@echo "Passed. Skipped tests, and what they need:"
-	@grep -h . $(SKIPPED) || echo "    none"
-	@echo "Not included: make cluster, extended, e2e and others; see docs/how-to/contributor.md"
+test: lint imports ## every static check, the quick tests, and a small federation of each task; needs no Kubernetes
+	@$(MAKE) --no-print-directory -j 3 first-stage types compatibility docs
+	@[ ! -s $(SKIPPED) ] || echo "$(SKIPPED) lists what the skipped tests need."
+	@echo "Passed. \`make process\` runs the second stage, and \`make test-all\` runs everything."
+test-all:       ## everything, as before a release; takes hours (Debian, as root)
+	@$(MAKE) --no-print-directory -j 1 nodes kube demo test process extended-all cluster e2e-all upgrade installs
 
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports compatibility docs
@@ -75,19 +84,20 @@ imports: setup
 	@$(call quietly,$(BIN)/lint-imports)
 compatibility: setup ## compare the Python packages with the last release
 	@$(BIN)/python -m hack.compatibility
-unit-and-process: setup
-	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief --skipped=$(SKIPPED) -m 'not extended' $(NO_CLUSTERS)
+first-stage: setup
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief --skipped=$(SKIPPED) --cpu-over=$(CPU_OVER) -m '$(FIRST_STAGE)' $(NO_CLUSTERS)
+process: setup  ## the second stage: the other tests with real processes, and the heavy unit tests
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief -rfEs -m '$(SECOND_STAGE)' $(call marked,process|heavy)
+unit-and-process: first-stage process
 unit: setup
-	@$(PYTEST) -n $(WORKERS) $(BY_FILE) -rfEs -m 'not process and not extended' $(NO_CLUSTERS)
-process: setup
-	@$(PYTEST) -n $(WORKERS) $(BY_FILE) -rfEs -m 'process and not extended' $(call marked,process)
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) -rfEs -m 'not process and $(REGULAR)' $(NO_CLUSTERS)
 # These tests often wait for timers, so a third worker keeps both cores busy.
 cluster: setup  ## operators, charts and commands against a real API server (after `make kube`)
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and not thorough' tests/cluster
-extended: setup ## tutorials, examples, statistical simulations, further trainings, and runs of earlier releases
+extended: setup ## tutorials, examples, further trainings, and runs of earlier releases
 	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended and not thorough' $(call marked,extended)
-extended-all: setup ## the same, mixed federations with the oldest releases, and the longest trainings
-	@$(PYTEST) -n $(WORKERS) -rfEs -m extended $(call marked,extended)
+extended-all: setup ## the same, statistical simulations, the releases in between, and the longest trainings
+	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended or thorough' $(NO_CLUSTERS)
 kueue: setup    ## test trainers behind the Kueue in FEDWARD_TEST_KUEUE (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions

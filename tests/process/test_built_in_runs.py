@@ -8,10 +8,12 @@ import signal
 import subprocess
 import sys
 
+import numpy as np
 import pytest
 from tests import releases
 from tests.process import in_process
 from tests.unit.cli.scans import LABELS, write_site
+from tests.unit.cli.trained_models import voxels
 
 from fedward_cli.data.phantom import Site, write_sites
 from fedward_cli.jobs.job_file import load_job
@@ -97,8 +99,9 @@ def test_a_run_that_91788e6_began_is_finished(kept):
     assert labels == [("wt", 2), ("tc", 1), ("et", 3)]
 
 
+@pytest.mark.smoke
 @pytest.mark.usefixtures("own_servers")
-def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path, monkeypatch):
+def test_an_automatic_run_shows_warnings_and_the_score_of_each_label_and_predicts(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
     site = write_site(tmp_path / "north", [f"P{patient:02}_TP{visit}" for patient in range(3) for visit in range(6)])
     (tmp_path / "north/imagesTr/P01_TP3_0000.nii.gz").write_bytes(b"damaged")
@@ -116,3 +119,11 @@ def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path, m
     assert "fedward_node.trainer.main" in imported
     if sys.platform == "linux":  # other systems have no fork server
         assert "torch" not in imported, "the pictures are drawn by a fork of the process that has imported it"
+
+    scan = tmp_path / "north/imagesTr/P00_TP0_0000.nii.gz"
+    imported = fedward("predict", tmp_path / "out", scan, "--out", tmp_path / "labels").split()
+
+    (predicted,) = map(voxels, (tmp_path / "labels").glob("*.nii.gz"))
+    assert predicted.shape == voxels(scan).shape
+    assert set(np.unique(predicted)) <= {0, *LABELS.values()}
+    assert {"torch", "torch._dynamo"}.intersection(imported) == {"torch"}, "torch's compiler takes seconds to import"

@@ -24,7 +24,12 @@ from fedward_imaging.training.pretrained import VARIABLE
 from fedward_protocol.classifier import show_threshold
 from fedward_server.export import reading
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.smoke,
+    pytest.mark.torch,
+    pytest.mark.usefixtures("classification_server"),
+]
 
 
 def rows_of(table):
