@@ -68,27 +68,46 @@ main()
 
 
 @contextmanager
-def upgraded(folder, definitions, documents, before_upgrade=lambda plane: None):
-    """Yield kubectl for an API server that stored documents under earlier definitions, and now has today's."""
+def api_server(folder):
     if binaries() is None:
         pytest.skip(MISSING)
     plane = ControlPlane(binaries(), folder)
     try:
         plane.start()
-        run = kubectl_of(plane)
-        for file in definitions:
-            run(["apply", "--server-side", "-f", str(file)])
-        run(["wait", "--for=condition=Established", "crd", "--all", f"--timeout={PATIENCE_S}s"])
-        for document in documents:
-            run(["apply", "-f", "-"], json.dumps(document))
-        before_upgrade(plane)
-        run(["apply", "--server-side", "-f", str(ROOT / "charts/common/files/crds")])
-        new = {"apiVersion": "v1", "kind": "List", "items": [TODAYS_JOB, TODAYS_POLICY]}
-        trial = ("apply", "--dry-run=server", "-f", "-")
-        wait_until("today's definitions", lambda: run_kubectl(plane, *trial, manifest=json.dumps(new)).returncode == 0)
-        yield run
+        yield plane
     finally:
         plane.stop()
+
+
+@pytest.fixture(scope="module")
+def shared_plane(tmp_path_factory):
+    with api_server(tmp_path_factory.mktemp("releases")) as plane:
+        yield plane
+
+
+@pytest.fixture
+def empty_plane(shared_plane):
+    """An API server without anything of Fedward, which the releases use in turn."""
+    yield shared_plane
+    run = kubectl_of(shared_plane)
+    run(["delete", "crd", "--all"])
+    run(["delete", "configmap,secret", "--all"])
+
+
+def upgraded(plane, definitions, documents, before_upgrade=lambda plane: None):
+    """Store documents under earlier definitions, apply today's, and return kubectl for the API server."""
+    run = kubectl_of(plane)
+    for file in definitions:
+        run(["apply", "--server-side", "-f", str(file)])
+    run(["wait", "--for=condition=Established", "crd", "--all", f"--timeout={PATIENCE_S}s"])
+    for document in documents:
+        run(["apply", "-f", "-"], json.dumps(document))
+    before_upgrade(plane)
+    run(["apply", "--server-side", "-f", str(ROOT / "charts/common/files/crds")])
+    new = {"apiVersion": "v1", "kind": "List", "items": [TODAYS_JOB, TODAYS_POLICY]}
+    trial = ("apply", "--dry-run=server", "-f", "-")
+    wait_until("today's definitions", lambda: run_kubectl(plane, *trial, manifest=json.dumps(new)).returncode == 0)
+    return run
 
 
 @pytest.fixture(scope="module")
@@ -97,8 +116,8 @@ def run(tmp_path_factory):
     first = releases.unpacked("91788e6") / "operator/crds"
     second = releases.unpacked("6f818f8") / "charts/common/files/crds"
     definitions = (first / "sitepolicies.yaml", first / "sitejobs.yaml", second / "federatedjobs.yaml")
-    with upgraded(tmp_path_factory.mktemp("upgraded"), definitions, (OLD_POLICY, PART, JOB)) as run:
-        yield run
+    with api_server(tmp_path_factory.mktemp("upgraded")) as plane:
+        yield upgraded(plane, definitions, (OLD_POLICY, PART, JOB))
 
 
 def write_status(run, kind, name, **status):
@@ -213,7 +232,7 @@ def check_dump_is_restored(run, dump):
 
 
 @pytest.mark.parametrize("version", releases.each_since("0.2.0"))
-def test_resources_of_a_release_keep_every_field_and_its_dump_restores_the_same_jobs(tmp_path, version):
+def test_resources_of_a_release_keep_every_field_and_its_dump_restores_the_same_jobs(empty_plane, tmp_path, version):
     commit = releases.VERSIONS[version]
     tree, dump = releases.unpacked(commit), tmp_path / "hub.json"
     has_dumps = version in releases.since("0.3.0")
@@ -226,7 +245,7 @@ def test_resources_of_a_release_keep_every_field_and_its_dump_restores_the_same_
 
     documents = documents_of(version)
     dumped = (*HUB, JOB, AUTOMATIC) if has_dumps else ()
-    with upgraded(tmp_path, [tree / "charts/common/files/crds"], (*documents, *dumped), back_up) as run:
-        check_fields_are_kept(run, documents)
-        if has_dumps:
-            check_dump_is_restored(run, dump)
+    run = upgraded(empty_plane, [tree / "charts/common/files/crds"], (*documents, *dumped), back_up)
+    check_fields_are_kept(run, documents)
+    if has_dumps:
+        check_dump_is_restored(run, dump)
