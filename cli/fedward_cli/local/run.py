@@ -25,7 +25,6 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.duration import announce_duration
-from fedward_cli.jobs.findings import in_brief
 from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_shortage, gpu_warning
@@ -38,6 +37,7 @@ from fedward_cli.local.attempts import begin
 from fedward_cli.local.compare.baselines import add_baselines
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
+from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.insight import has_synthetic_data, with_insight
 from fedward_cli.local.numbering import clear_false_start
@@ -164,7 +164,7 @@ def _run(
             is_reviewed = before is not None and (folder.out / WARNINGS).exists()
             cautions: list[str] = []
             if attempt.plan.model.is_built_in and not is_reviewed:
-                cautions = _review_data(folder, job, attempt.plan, view.say)
+                cautions = _review_data(folder, job, attempt.plan, view)
             elif not attempt.plan.model.is_built_in:
                 _review_declarations(folder, job, view.say, is_complete=before is not None)
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
@@ -177,22 +177,19 @@ def _run(
         view.close()
 
 
-def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> list[str]:
+def _review_data(folder: Folder, job: JobFile, plan: Plan, view: View) -> list[str]:
     """Show warnings about the sites' data and the job's privacy settings before a local run trains.
 
     The warnings about the data, and the data's label values, are stored in the run's folder. Return only the warnings
     which say that noise or privacy filters may keep the model from learning much.
     """
-    found = job.site_data or survey_sites(job, say)
-    findings = found.unsolved(plan.training, plan.data.modalities)
-    for line in in_brief(findings):
-        say(f"warning: {line}")
+    found = job.site_data or survey_sites(job, view.say)
+    review_findings(folder.out, job, plan, found, view.say_about_data)
     cautions = list(learning_warnings(job, plan, found))
     for warning in (*cautions, *privacy_warnings(job, plan, found)):
-        say(f"warning: {warning}")
+        view.say(f"warning: {warning}")
     for warning in subgroup_warnings(job, plan):
-        say(f"warning: {warning}")
-    write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
+        view.say_about_data(f"warning: {warning}")
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)
     if commands := commands_of(plan):
         commands.note_data(folder.out, plan, map(job.data_folder, largest_first))
