@@ -49,10 +49,9 @@ class DataFinding:
 
 def of_notices(site: str, notices: Sequence[Notice], *, are_skipped: bool = False) -> Iterator[DataFinding]:
     """Convert a site's notices, and keep what can name its patients apart from the warning that is passed on."""
-    effect = "skipped" if are_skipped else "affected"
     for notice in notices:
         count = len(notice.cases)
-        message = f"{notice.message}; {count} case{'' if count == 1 else 's'} {effect}" if count else notice.message
+        message = _with_count(notice.message, count, are_skipped=are_skipped)
         warning = DataWarning(
             code=notice.code,
             sites=(site,),
@@ -66,6 +65,11 @@ def of_notices(site: str, notices: Sequence[Notice], *, are_skipped: bool = Fals
         yield DataFinding(warning, notice.cases, notice.setting)
 
 
+def _with_count(statement: str, count: int, *, are_skipped: bool) -> str:
+    effect = "skipped" if are_skipped else "affected"
+    return f"{statement}; {count} case{'' if count == 1 else 's'} {effect}" if count else statement
+
+
 def by_cause(findings: Sequence[DataFinding]) -> list[DataFinding]:
     """Merge the findings that ask for the same action into one, with all of their sites and cases."""
     groups: dict[tuple[object, str], list[DataFinding]] = {}
@@ -76,7 +80,10 @@ def by_cause(findings: Sequence[DataFinding]) -> list[DataFinding]:
         warnings = [each.warning for each in group]
         code, remedy, needs_action = warnings[0].cause
         sites, message = sites_of(warnings), common_statement(warnings)
-        warning = DataWarning(code=code, sites=sites, message=message, remedy=remedy, needs_action=needs_action)
+        skipped = sum(each.skipped for each in warnings)
+        warning = DataWarning(
+            code=code, sites=sites, message=message, remedy=remedy, skipped=skipped, needs_action=needs_action
+        )
         # Sites can give their cases the same names.
         cases = (
             f"{case} at {listed(each.warning.sites)}" if len(each.warning.sites) < len(sites) else case
@@ -89,7 +96,11 @@ def by_cause(findings: Sequence[DataFinding]) -> list[DataFinding]:
 
 def in_full(findings: Sequence[DataFinding]) -> Iterator[str]:
     """Yield one warning with its remedy for each cause that needs action."""
-    return (f"warning: {each}" for each in by_cause(findings) if each.warning.needs_action)
+    for each in by_cause(findings):
+        if each.warning.needs_action:
+            message = _with_count(each.warning.message, len(each.cases), are_skipped=bool(each.warning.skipped))
+            counted = each.warning.model_copy(update={"message": message})
+            yield f"warning: {replace(each, warning=counted)}"
 
 
 def in_brief(findings: Sequence[DataFinding]) -> Iterator[str]:
