@@ -398,7 +398,7 @@ class Agent:
         model = await self._fetch(initial, test.round)
         self._report(test.round, "evaluate")
         if alone := await train_alone(self._program, self._plan, model, self._folder):
-            found = await asyncio.to_thread(gains, federated, alone, test.metrics)
+            found = await asyncio.to_thread(gains, federated, alone, test.metrics, self._program.min_cases)
             test.summaries.MergeFrom(Summaries(gains=found).message())
             self._evaluations.store_test(test)
 

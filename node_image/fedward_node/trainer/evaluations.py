@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 import logging
 import math
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping
 from pathlib import Path
 
 import numpy as np
@@ -16,13 +16,14 @@ from fedward_node.trainer.decisions import decided
 from fedward_node.trainer.held_out_labels import revised
 from fedward_node.trainer.program import Result
 from fedward_node.trainer.subgroups import add_subgroups
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.label_check.findings import findings_path, read_findings
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, metric_name
 from fedward_protocol.privacy.score_noise import noisy_metrics
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.estimates.means import Moments, summarise
+from fedward_protocol.scores.estimates.means import Moments, difference_of_means, summarise
 from fedward_protocol.scores.estimates.mistakes import with_mistakes
 from fedward_protocol.scores.estimates.roc import auc_difference
 from fedward_protocol.scores.summaries import Summaries
@@ -75,7 +76,9 @@ class Evaluations:
                 cases = single_cases(scores, noisy_metrics(self._plan, is_test=is_test))
                 evaluation.summaries.CopyFrom(pb.Summaries(cases=cases))
             else:
-                moments = _moments(scores.values, scores.patients, result.metrics)
+                moments = _moments(
+                    scores.values, result.metrics, lambda name: summarise(scores.values[name], scores.patients)
+                )
                 targets = self._plan.data.targets
                 histograms = with_mistakes(scores.histograms(), scores.predictions(), scores.patients, targets)
                 evaluation.summaries.CopyFrom(Summaries(moments, histograms).message())
@@ -163,22 +166,27 @@ def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
     return cases
 
 
-def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str]) -> dict[str, Moments]:
-    """Return the moments of each metric's differences, `federated` minus `alone`; cases are matched by name."""
+def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str], min_cases: int = 0) -> dict[str, Moments]:
+    """Return the moments of each metric's score with `federated` minus that with `alone`; cases are matched by name."""
     positions = {case: position for position, case in enumerate(alone.cases)}
     if positions.keys() != set(federated.cases):
         _log.warning("the model trained alone was tested on other cases; give the cases the same names at each start")
         return {}
     order = [positions[case] for case in federated.cases]
-    differences = {
-        name: [value - alone.values[name][position] for value, position in zip(values, order, strict=True)]
-        for name, values in federated.values.items()
-        if name in alone.values
-    }
+
+    def gain(name: str) -> Moments:
+        of_alone = [alone.values[name][position] for position in order]
+        in_both = summarise(np.add(federated.values[name], of_alone), federated.patients).patients
+        # All other patients are false alarms with a known score, and the gateway sees only the federated model's count.
+        if not in_both or is_small_group(in_both, min_cases):
+            return Moments()
+        return difference_of_means(federated.values[name], of_alone, federated.patients)
+
+    names = federated.values.keys() & alone.values.keys()
     if any(threshold is not None for threshold in (federated.thresholds or {}).values()):
         # The model trained alone has no threshold, so the difference would compare two decision rules.
-        differences.pop(ACCURACY, None)
-    found = _moments(differences, federated.patients, metrics)
+        names.discard(ACCURACY)
+    found = _moments(sorted(names), metrics, gain)
     if AUC in metrics and federated.probabilities and federated.labels and alone.probabilities:
         paired = [alone.probabilities[position] for position in order]
         if difference := auc_difference(federated.probabilities, paired, federated.labels, federated.patients):
@@ -186,13 +194,11 @@ def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str]) -> 
     return found
 
 
-def _moments(
-    values: Mapping[str, Sequence[float]], patients: Sequence[str], metrics: Container[str]
-) -> dict[str, Moments]:
+def _moments(names: Iterable[str], metrics: Container[str], compute: Callable[[str], Moments]) -> dict[str, Moments]:
     found = {}
-    for name, own in values.items():
+    for name in names:
         try:
-            moments = summarise(own, patients)
+            moments = compute(name)
             moments.check()
         except (ValueError, OverflowError):
             _log.warning("the metric %s gets no interval, because its values are too large", name)

@@ -185,6 +185,11 @@ class ProgramProcess:
         self._connected: list[dict[str, Any]]
         self._number = 0
 
+    @property
+    def min_cases(self) -> int:
+        """The `minCases` of the hospital's policy."""
+        return self._job.min_cases
+
     def another(self, plan: Plan, state: Path) -> ProgramProcess:
         """Return a new `ProgramProcess` for the same site and data, with another plan and state folder."""
         return ProgramProcess(

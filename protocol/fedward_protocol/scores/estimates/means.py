@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
+from statistics import fmean
 
 from fedward_protocol.scores.estimates.intervals import Estimate, t_quantile, wilson_interval
 
@@ -63,11 +64,7 @@ def summarise(values: Iterable[float], patients: Iterable[Hashable] | None = Non
         values: one for each case; NaN for a case without this score.
         patients: each case's patient. Without them, each case is a patient.
     """
-    owned = enumerate(values) if patients is None else zip(patients, values, strict=True)
-    by_patient: dict[Hashable, list[float]] = defaultdict(list)
-    for patient, value in owned:
-        if not math.isnan(value):
-            by_patient[patient].append(float(value))
+    by_patient = _by_patient(values, patients)
     means = [math.fsum(own) / len(own) for own in by_patient.values()]
     return Moments(
         patients=len(means),
@@ -76,6 +73,48 @@ def summarise(values: Iterable[float], patients: Iterable[Hashable] | None = Non
         squares=math.fsum(mean * mean for mean in means),
         cubes=math.fsum(mean * mean * mean for mean in means),
     )
+
+
+def difference_of_means(first: Iterable[float], second: Iterable[float], patients: Sequence[Hashable]) -> Moments:
+    """Summarise the first model's mean score minus the second's, where each may lack scores of other cases.
+
+    A false alarm gives a healthy patient a Dice of 0 with one model, and none with the other. Subtracting case by case
+    would drop it. Instead, each patient's influence on the two means is subtracted (the delta method). If both models
+    have scored the same cases, the result is that of the paired differences.
+
+    Returns:
+        Moments with the first model's counts, whose mean and interval are those of the difference.
+    """
+    own, other = (_by_patient(values, patients) for values in (first, second))
+    if not (own and other):
+        return Moments()
+    count = len(own)
+    difference = 0.0
+    influences: dict[Hashable, float] = defaultdict(float)
+    for sign, scores in ((1, own), (-1, other)):
+        means = {patient: fmean(values) for patient, values in scores.items()}
+        mean = fmean(means.values())
+        difference += sign * mean
+        for patient, value in means.items():
+            influences[patient] += sign * (value - mean) * count / len(means)
+    squares = math.fsum(each**2 for each in influences.values())
+    cubes = math.fsum(each**3 for each in influences.values())
+    return Moments(
+        patients=count,
+        cases=sum(map(len, own.values())),
+        sum=count * difference,
+        squares=squares + count * difference**2,
+        cubes=cubes + 3 * difference * squares + count * difference**3,
+    )
+
+
+def _by_patient(values: Iterable[float], patients: Iterable[Hashable] | None) -> dict[Hashable, list[float]]:
+    owned = enumerate(values) if patients is None else zip(patients, values, strict=True)
+    by_patient: dict[Hashable, list[float]] = defaultdict(list)
+    for patient, value in owned:
+        if not math.isnan(value):
+            by_patient[patient].append(float(value))
+    return by_patient
 
 
 def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> Estimate:
