@@ -126,8 +126,9 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     check_enforced(given, declarations, enrolment.lines_without_patient(withdrawals))
     _warn_of_unknown(given, declarations)
     parts = _new_parts(given, withdrawals.excluded, job, proposed)
-    # A cohort that holds only patients cannot leave out one of their cases.
-    are_fixed = [is_earlier or bool(members and each.named.files) for each in given]
+    # A cohort that holds only patients cannot leave out one of their cases, but decides on a patient as a whole.
+    wanted = {each.named for each, part in zip(given, parts, strict=True) if part != "unused"}
+    are_fixed = [is_earlier or bool(members and (each.named.files or each.named not in wanted)) for each in given]
     triples = zip(given, parts, are_fixed, strict=True)
     allowed = [not _is_excluded(each) if is_fixed else part != "unused" for each, part, is_fixed in triples]
     # Several cases may be one candidate: slices of one file, or all cases of a patient if they name no files.
@@ -135,7 +136,11 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     listed = {each.named.patient for each in given if each.declared and each.declared.part == "test"}
     for each, part, is_allowed in zip(given, parts, allowed, strict=True):
         if is_allowed:
-            candidates[each.named] = replace(each.named, part=part, is_listed_for_test=each.named.patient in listed)
+            is_listed = each.named.patient in listed
+            is_held_out = each.declared is not None and each.declared.part not in (None, "training")
+            candidates[each.named] = replace(
+                each.named, part=part, is_listed_for_test=is_listed, is_held_out=is_held_out
+            )
     placed = dict(zip(candidates, enrolment.place(list(candidates.values()), withdrawals), strict=True))
     if set(placed.values()) == {"unused"}:
         detail = (

@@ -23,7 +23,7 @@ from fedward_imaging.datasets.cases import (
     Case,
     Folder,
 )
-from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, find_description
+from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, find_description
 from fedward_imaging.datasets.discovery import automatic_labels
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_tables import rows_of
@@ -83,6 +83,8 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
     base = os.path.commonpath([os.path.normpath(path.absolute()) for path in (description.folder, *used)])
     beside = [path for path in files if path.parent in (root, description.folder) and path not in used]
     meaning = {key: value for key, value in description.document.items() if key not in (*_ABOUT_CASES, *_RESOLVED)}
+    if description.split_from != NO_SPLIT:  # the files that it names are not copied
+        meaning.pop("splitFrom", None)
     table = classes.folder.tables[0] if classes and classes.folder.table else None
     if table is None or not has_column(table, description.columns.get("patient", "")):
         meaning.pop("patientColumn", None)

@@ -33,6 +33,7 @@ _CHANGES = {
     "changed_scans": "cases with changed scans",
     "changed_labels": "cases with changed labels",
     "unknown_opt_outs": "opt-outs that name nobody or are unclear",
+    "other_split": "held-out cases in another split",
 }
 
 

@@ -223,7 +223,7 @@ class Folder:
         label_values: the labels to segment with their values in a written label map, in painting order.
         overlapping: whether a voxel can have several labels. For masks, only a scan's `legend` shows if one does.
         missing_is_empty: the site declares that a missing mask or segment means that the label is absent.
-        test_cases: the scans that dataset.json lists for testing; they are never read.
+        test_cases: the scans without labels that dataset.json lists for testing; they are never read.
         root: the data set's folder.
         description: the path of dataset.json, if there is one.
         notices: warnings about the data set's files and declarations.
@@ -243,6 +243,8 @@ class Folder:
         may_lack_channels: the data set is read for a job that accepts cases with missing channels.
         has_distinct_patients: the site declares that cases belong to different patients, unless a source joins them.
         origins: if the data set is a pool of other data sets, the origin of each case by its name.
+        split_files: the lists and tables whose split is followed.
+        split_fault: the arguments of the `RefusedError` that says why the data set's own split cannot be read.
     """
 
     format: str
@@ -274,6 +276,8 @@ class Folder:
     may_lack_channels: bool = False
     has_distinct_patients: bool = False
     origins: Mapping[str, Origin] = field(default_factory=dict)
+    split_files: tuple[Path, ...] = ()
+    split_fault: tuple[Reason, str, str] | None = None
 
     @property
     def skips_slices(self) -> bool:

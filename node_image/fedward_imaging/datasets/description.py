@@ -42,6 +42,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 DESCRIPTION = "dataset.json"
 SPLIT = "split.json"
+NO_SPLIT = ("none",)
+"""The "splitFrom" with which every declared split is ignored."""
 NEEDED = 'must have "labels", and "modality" and "training" (Decathlon) or "channel_names" (nnU-Net)'
 VALIDATION_KEYS = ("validation", "val", "valid")
 TEST_KEYS = ("test", "testing")
@@ -85,6 +87,7 @@ class Description:
         mask_column: the name of the column of masks in `case_tables`.
         skips_slices: a slice without any label was not drawn.
         grid_channel: the channel onto whose grid the other files of a case are resampled.
+        split_from: the paths of the only files whose split is followed, or "folders" or "none".
     """
 
     folder: Path
@@ -117,6 +120,7 @@ class Description:
     mask_column: Annotated[Column, Field(alias="maskColumn")] = ""
     skips_slices: Annotated[bool, switch("undrawn", "background"), Field(alias="emptySlices")] = False
     grid_channel: Annotated[Channel, Field(alias="resampleTo")] = ""
+    split_from: Annotated[Names, Field(alias="splitFrom")] = ()
 
     @property
     def lists_cases(self) -> bool:
@@ -159,11 +163,10 @@ def misnamed_files(root: Path, wanted: str) -> list[str]:
 
 
 def check_file_names(root: Path, reason: Reason) -> None:
-    """Raise RefusedError if `root` has a misspelt dataset.json or split.json, which would otherwise be ignored."""
-    for wanted in (DESCRIPTION, SPLIT):
-        if misnamed := misnamed_files(root, wanted):
-            remedy = f"rename it to {wanted}, or remove it from the folder"
-            raise RefusedError(reason, f"{misnamed[0]} is not read, because its name is not {wanted}", remedy)
+    """Raise RefusedError if `root` has a misspelt dataset.json, which would otherwise be ignored."""
+    if misnamed := misnamed_files(root, DESCRIPTION):
+        remedy = f"rename it to {DESCRIPTION}, or remove it from the folder"
+        raise RefusedError(reason, f"{misnamed[0]} is not read, because its name is not {DESCRIPTION}", remedy)
 
 
 def find_description(root: Path, files: Sequence[Path]) -> Description:

@@ -25,6 +25,7 @@ from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.excluded_copies import Originals
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.declared import with_fault_as_notice
 from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
 from fedward_imaging.datasets.splits.notices import notices_of
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases
@@ -172,6 +173,8 @@ class Dataset:
         self.enrolment = Enrolment(found.root, has_test=bool(data.test_fraction), is_external=selection.is_external)
         check_consent_in_workbooks(self.folder)
         self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.folder.cases, self._patients)))
+        if self.enrolment.has_begun():
+            self.folder = with_fault_as_notice(self.folder)
         self.opt_outs = self.enrolment.matches
         self.set_aside = set_aside(self.folder)
         self._copies: dict[str, Exclusion] = {}
@@ -233,17 +236,23 @@ class Dataset:
         return sorted(name for name, each in self._copies.items() if each is exclusion)
 
     def unread_declarations(self) -> Iterator[Unread]:
-        """Yield the files that look like a split, exclusions or a description, and that are not followed."""
+        """Yield the files that are not read, although they may exclude a case that is used."""
         declared = self.declared()[: len(self.folder.cases)]
-        cases = [replace(each.case, patient=each.patient, side=each.split) for each in declared]
-        return find_unread(self._root, self.folder, cases, {each.case.name for each in declared if each.exclusion})
+        cases = [replace(each.case, patient=each.patient) for each in declared]
+        are_members = self.enrolment.are_used([candidate_of(each.case, each.patient) for each in declared])
+        unused = {
+            each.case.name
+            for each, is_member in zip(declared, are_members, strict=True)
+            if each.exclusion or (each.split == "" and not (is_member or self.selection.is_external))
+        }
+        return find_unread(self._root, self.folder, cases, unused)
 
     def check(self, read: Reader[T]) -> CheckedDataset[T]:
         """Read the cases that may be used, and split their patients.
 
         Raises:
             RefusedError: before any case is read, if the data set lacks a channel, its split cannot be followed, a
-                file with a declaration is not read, or every case is excluded.
+                file with exclusions is not read, or every case is excluded.
         """
         self.check_channels()
         if unread := next(self.unread_declarations(), None):

@@ -23,6 +23,7 @@ from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -47,10 +48,10 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     dataset = _open(root, data.with_known_format())
     if dataset is None:
         return Declarations(root)
-    if _is_foreign_split(root / SPLIT):
-        _log.warning('%s does not list the names of cases under "training", so it is left to the program', SPLIT)
-        dataset.folder = replace(dataset.folder, root=None)  # the file is looked for there
-    # The program may follow such a file by itself, so it is stopped only if it lists a case that the file reserves.
+    for notice in dataset.folder.notices:
+        if notice.code == NoticeCode.SPLIT_NOT_APPLIED:
+            _log.warning("%s. %s", notice.message, notice.remedy_without_setting)
+    # The program may follow a list of exclusions by itself, so it is stopped only if it lists an excluded case.
     refusals: dict[str, RefusedError] = {}
     for unread in dataset.unread_declarations():
         _log.warning("a file that looks like %s is left to the program; `fedward data check` names it", unread.kind)

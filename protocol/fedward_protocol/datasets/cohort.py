@@ -74,6 +74,7 @@ class Changes:
         changed_scans: members with other images than at the start.
         changed_labels: members with other labels than at the start.
         unknown_opt_outs: lines of the opt-outs that do not name exactly one patient.
+        other_split: members that the data set's own split holds out, and that the job has in another split.
     """
 
     waiting: Count = 0
@@ -81,6 +82,7 @@ class Changes:
     changed_scans: Count = 0
     changed_labels: Count = 0
     unknown_opt_outs: Count = 0
+    other_split: Count = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +165,11 @@ class Cohort:
         yield from (f"{count} {text}" for text, count in counts.items() if count)
         if count := self.changes.unknown_opt_outs:
             yield Advice(f"{count} lines of the opt-outs do not name exactly one patient", "correct them")
+        if count := self.changes.other_split:
+            yield Advice(
+                f"{count} cases that the data set's split holds out stay in another split, and may be trained on",
+                "start a new job with a new model to get scores for the declared split",
+            )
 
 
 _COHORT = TypeAdapter(Cohort)

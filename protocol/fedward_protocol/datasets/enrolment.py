@@ -74,6 +74,7 @@ class Candidate:
         files: the case's files, whose names an opt-out can use too.
         former_name: the case's name in the cohort of a program that ran with a release up to 0.5.
         is_listed_for_test: the hospital has listed the patient for the test.
+        is_held_out: the data set's own split keeps the case from training.
     """
 
     name: str
@@ -86,6 +87,7 @@ class Candidate:
     files: tuple[Path, ...] = ()
     former_name: str = ""
     is_listed_for_test: bool = False
+    is_held_out: bool = False
 
     def named(self, root: Path) -> Named:
         """Return the names that opt-outs are matched with. Paths are relative to `root`."""
@@ -134,6 +136,15 @@ class Enrolment:
         matched = self._match(members, candidates)
         pairs = zip(matched, allowed, strict=True)
         return [member is not None and not member.has_left and is_allowed for member, is_allowed in pairs]
+
+    def has_begun(self) -> bool:
+        """Return whether the job's cohort, and so its split, is already fixed."""
+        return bool(self._fixed().members)
+
+    def are_used(self, candidates: Sequence[Candidate]) -> list[bool]:
+        """Return for each case whether the fixed cohort has it in training, validation or test."""
+        matched = self._match(self._fixed().members, candidates)
+        return [member is not None and member.part in USED_PARTS for member in matched]
 
     def count_members(self, candidates: Iterable[Candidate]) -> int:
         """Return how many of these cases the fixed cohort has under the same names for case and patient."""
@@ -295,6 +306,7 @@ class Enrolment:
             if member is None or part == "unused":
                 continue
             counts["used"] += 1
+            counts["split"] += case.is_held_out and part != case.part
             scans = {self._pseudonym(case.image)}
             labels = {self._label_fingerprint(case), self._pseudonym(case.label)}  # up to 0.4, without the case
             for what, now, then in (("scans", scans, member.image), ("labels", labels, member.label)):
@@ -308,6 +320,7 @@ class Enrolment:
             changed_scans=counts["scans"],
             changed_labels=counts["labels"],
             unknown_opt_outs=len(self._unsettled(members)),
+            other_split=counts["split"],
         )
 
 

@@ -15,14 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Folder, Unused
-from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, find_description
+from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns
 from fedward_imaging.datasets.discovery.unlabelled import scan_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CLASS
 from fedward_imaging.datasets.splits.patients import describe_patients
-from fedward_imaging.datasets.splits.split_files import SPLIT_FILES
 from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of, is_unread_image
@@ -127,17 +126,11 @@ def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account
     uses |= {path: Role.DECLARATION for case in folder.cases for path in case.legend_files}
     uses |= {table.path: Role.TABLE for table in folder.tables}
     uses |= dict.fromkeys(folder.case_tables, Role.TABLE)
-    places = {root, folder.description.parent if folder.description else root}
-    for path in files:
-        if path not in uses and may_be_opt_out_list(path.relative_to(root)):
-            uses[path] = Role.OPT_OUTS
-        elif path.parent in places and (path == folder.description or path.name in SPLIT_FILES):
-            is_followed = path == folder.description or path.name in folder.sources.get("split", "")
-            if is_followed or path == root / SPLIT:
-                uses.setdefault(path, Role.DECLARATION)
-    sources = {"patients": describe_patients(folder, data), "split": f"from {SPLIT}"}
-    if not (root / SPLIT).exists():
-        sources["split"] = f"from {folder.sources['split']}" if "split" in folder.sources else "automatic, by patient"
+    uses |= dict.fromkeys(filter(None, [folder.description]), Role.DECLARATION)
+    uses |= {path: Role.DECLARATION for path in folder.split_files if uses.get(path) is not Role.TABLE}
+    uses |= {path: Role.OPT_OUTS for path in files if path not in uses and may_be_opt_out_list(path.relative_to(root))}
+    split = f"from {folder.sources['split']}" if "split" in folder.sources else "automatic, by patient"
+    sources = {"patients": describe_patients(folder, data), "split": split}
     given = {topic: f"from {folder.sources[topic]}" for topic in ("cases", "classes") if topic in folder.sources}
     given |= {topic: folder.sources[topic] for topic in ("slices", "grid") if topic in folder.sources}
     return Account(

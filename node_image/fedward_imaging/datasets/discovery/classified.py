@@ -20,7 +20,13 @@ from fedward_imaging.datasets.cases import (
     Unused,
     notice_about,
 )
-from fedward_imaging.datasets.description import DESCRIPTION, Description, DescriptionError, find_description
+from fedward_imaging.datasets.description import (
+    DESCRIPTION,
+    Description,
+    DescriptionError,
+    find_description,
+    read_description,
+)
 from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET, from_folders, from_tables
 from fedward_imaging.datasets.discovery.layouts import detect_layout, find_cases
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
@@ -40,7 +46,7 @@ from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError, 
 from fedward_imaging.datasets.splits.proposals import resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.tables.label_table import TABLE
-from fedward_imaging.datasets.tables.other_tables import read_beside_classes, with_unread_lists
+from fedward_imaging.datasets.tables.other_tables import read_beside_classes
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading
@@ -112,9 +118,9 @@ def find_with_targets(
         wanted = wanted or {FOLDER_TARGET: ()}
         folder, grouping = from_folders(folder, wanted, description)
     folder, of_columns = read_beside_classes(folder, candidates, wanted, description)
-    folder = settle(replace(folder, targets=tuple(wanted)), description, of_columns + proposals, grouping)
+    folder = settle(replace(folder, targets=tuple(wanted)), description, of_columns + proposals, grouping, files)
     cases, notices = _with_wanted_classes(folder.cases, wanted) if has_classes else (list(folder.cases), ())
-    folder = replace(
+    return replace(
         folder,
         format=TABLE_FORMAT if reading else FOLDERS_FORMAT,
         cases=tuple(sorted(cases, key=lambda case: case.name)),
@@ -125,7 +131,6 @@ def find_with_targets(
         has_classes=has_classes,
         declared_targets=description.targets,
     )
-    return with_unread_lists(folder, files)
 
 
 def find_any(root: Path, layout: str = "auto") -> Folder:
@@ -140,9 +145,7 @@ def find_any(root: Path, layout: str = "auto") -> Folder:
         if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (classified := _unasked(root, layout, refused)):
             return replace(classified, notices=classified.notices + _unread_mask_notices(classified, refused))
         raise
-    if folder.format == PAIRS_FORMAT:
-        return _rather_classified(folder, root) or folder
-    if any(case.label or case.masks for case in folder.cases):
+    if any(case.label or case.masks for case in folder.cases) and not _serves_declared_targets(folder):
         return folder
     return _unasked(root, layout) or folder
 
@@ -266,31 +269,14 @@ def _are_domains(cases: Sequence[Case]) -> bool:
     return have_one_each and all(is_modality(channel_name(word)) or word.endswith(("t1", "t2")) for word in distinct)
 
 
-def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
-    """Return the data set read for classification, or None if it should be segmented instead.
-
-    `pairs` is the same data set with scans and masks paired by guessing. Classification needs a table of classes, class
-    folders or declared targets. Segmentation is kept if the masks have the sizes of their scans, and exist for exactly
-    the cases that have a class.
-    """
-    description = find_description(root, walk(root)[0])
-    if description.labels or description.mask_names or description.lists_cases:
-        return None
-    try:
-        folder = find_classified(root)
-    except RefusedError:
-        return None
-    is_evident = folder.is_table_chosen if folder.table else _has_evident_classes(folder, has_masks=True)
-    if not is_evident and not folder.declared_targets:
-        return None
-    masks = {case.label.path for case in pairs.cases if case.label}
-    if not (folder.table or folder.declared_targets) and masks <= {
-        path for case in folder.cases for path in case.files
-    }:
-        return None  # the masks would be classified as scans
-    classified = {(case.image_files, case.patient, case.side) for case in folder.cases if case.classes}
-    drawn = {(case.image_files, case.patient, case.side) for case in pairs.cases if case.label}
-    return None if classified == drawn and have_sizes_of_scans(pairs) else folder
+def _serves_declared_targets(folder: Folder) -> bool:
+    """Return whether dataset.json names targets and no labels, while most scans lack a mask or no mask fits."""
+    if folder.format != PAIRS_FORMAT or folder.description is None:
+        return False
+    description = read_description(folder.description)
+    if not description.targets or description.labels or description.mask_names:
+        return False
+    return 2 * sum(case.is_labelled for case in folder.cases) < len(folder.cases) or not have_sizes_of_scans(folder)
 
 
 def _find_scans(

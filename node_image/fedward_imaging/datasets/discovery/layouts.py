@@ -23,8 +23,6 @@ from fedward_imaging.datasets.cases import (
 from fedward_imaging.datasets.description import (
     DESCRIPTION,
     NEEDED,
-    SPLIT,
-    VALIDATION_KEYS,
     Description,
     find_description,
     invalid,
@@ -43,7 +41,7 @@ from fedward_imaging.datasets.splits.patients import group_cases, with_distinct_
 from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.splits.split_files import with_test_scans
-from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks, with_unread_lists
+from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.io.formats import ending_of
@@ -77,8 +75,7 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
         wanted: `data.format`.
 
     Raises:
-        RefusedError: DATASET_EMPTY, DATASET_UNREADABLE, DATASET_FORMAT_UNKNOWN with what was found instead, or
-            MALFORMED for a split that cannot be followed.
+        RefusedError: DATASET_EMPTY, DATASET_UNREADABLE, or DATASET_FORMAT_UNKNOWN with what was found instead.
     """
     files, unopened = walk(root)
     # Converted data sets below a BraTS release do not describe it.
@@ -151,27 +148,23 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
     proposals = declared_proposals(folder, description)
     if folder.format != PAIRS_FORMAT:
         return _with_label_table(folder, description, files, proposals)
+    of_others = description
     if folder.case_tables:
-        # Another table may still have the patients or the split that the table of cases lacks.
-        lacks = {
-            "patient": not any(case.patient for case in folder.cases),
-            "split": not any(case.side for case in folder.cases),
-        }
-        description = replace(
-            description, columns={role: name for role, name in description.columns.items() if lacks.get(role)}
-        )
-        files = [path for path in files if path not in folder.case_tables]
-    folder, of_table = read_beside_masks(resolve(folder, proposals), files, description)
-    check_declared_columns(folder, description)
-    folder = settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases))
-    return folder if description.document.keys() & {"training", *VALIDATION_KEYS} else with_unread_lists(folder, files)
+        # Another table may still have the patients that the table of cases lacks.
+        lacks_patients = not any(case.patient for case in folder.cases)
+        columns = {role: name for role, name in description.columns.items() if role == "patient" and lacks_patients}
+        of_others = replace(description, columns=columns)
+    others = [path for path in files if path not in folder.case_tables]
+    folder, of_table = read_beside_masks(resolve(folder, proposals), others, of_others)
+    check_declared_columns(folder, of_others)
+    return settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases), files)
 
 
 def _with_label_table(folder: Folder, description: Description, files: list[Path], declared: list[Proposal]) -> Folder:
-    """Settle the patients and splits of a data set in a standard layout, with those that a labels.csv adds.
+    """Settle the patients and splits of a data set in a standard layout, with the patients of a labels.csv.
 
-    Its split is used only if the data set has none. Its patients are used only if they group cases together: mere new
-    names would change the random split, which depends on the patients' names.
+    These are used only if they group cases together: mere new names would change the random split, which depends on
+    the patients' names.
     """
     known = resolve(folder, declared)
     proposals: list[Proposal] = []
@@ -180,9 +173,7 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
             _, proposals = read_beside_masks(known, files, description)
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
-    has_split = Topic.SPLIT in known.sources or any(path.name == SPLIT for path in files)
-    is_wanted = {Topic.PATIENTS: after < before, Topic.SPLIT: not has_split}
-    folder = settle(folder, description, declared + [each for each in proposals if is_wanted[each.topic]])
+    folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
     names_everyone = Topic.PATIENTS in of_table.sources and all(case.patient for case in of_table.cases)
     if names_everyone and after == len(known.cases):
         return with_distinct_patients(folder, of_table.sources[Topic.PATIENTS])

@@ -30,6 +30,7 @@ from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, sam
 from fedward_protocol.datasets.notices import NoticeCode
 
 _DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
+_HELD_OUT_FOLDERS = {"imagesVal": VALIDATION, "imagesVa": VALIDATION, "imagesTs": TEST}
 _NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage2DIO|Tiff3DIO")
 """The readers of nnU-Net that leave stored values unchanged, as our reader does."""
 
@@ -99,7 +100,12 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     entries = _with_splits(description, training, validation)
     _check_one_split_each(files, entries, test)
     cases, repeated = _distinct_cases(files, entries)
-    test_cases = tuple(_case(files, entry) for entry in test)
+    further = _labelled_held_out(files, test, cases)
+    scored = {case.image_files for case in further}
+    test_cases = tuple(case for entry in test if (case := _case(files, entry)).image_files not in scored)
+    if any(case.side == VALIDATION for case in further):
+        cases = [replace(case, side=case.side or TRAINING) for case in cases]
+    cases += further
     notices = (
         *notice_about(repeated, NoticeCode.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
         *_count_notices(document, len(training), len(validation)),
@@ -125,7 +131,7 @@ def _training_entries(files: _Files) -> list[dict[str, Any]]:
         return [_entry(entry, "dataset") | {"name": name} for name, entry in document["dataset"].items()]
     if "training" in document:
         return _entries(document, ["training"])
-    return [{"image": stem, "label": _label_stem(stem)} for stem in _stems_in_images_tr(files)]
+    return [{"image": stem, "label": _label_stem(stem)} for stem in _training_stems(files)]
 
 
 def _entries(document: dict[str, Any], keys: Sequence[str]) -> list[dict[str, Any]]:
@@ -150,19 +156,43 @@ def _entry(given: Any, key: str) -> dict[str, Any]:
     return entry | {"label": label} if label else entry
 
 
+def _labelled_held_out(files: _Files, test: list[dict[str, Any]], known: Sequence[Case]) -> list[Case]:
+    """Return the further cases that have labels: those of the `test` list, and those of folders such as imagesTs."""
+    entries = [(entry, TEST) for entry in test if "label" in entry]
+    for folder, split in _HELD_OUT_FOLDERS.items():
+        stems = _case_stems(files, [stem for stem in files.by_stem if stem.startswith(f"{folder}/")])
+        entries += [({"image": stem, "label": _label_stem(stem)}, split) for stem in stems]
+    used = {path for case in known for path in case.image_files}
+    names = {case.name for case in known}
+    cases = []
+    for entry, split in entries:
+        case = _case(files, entry)
+        if case.is_labelled and used.isdisjoint(case.image_files):
+            # A split may have its own numbers. The known cases keep their names, by which a job's cohort has them.
+            name = _identity(files, entry).replace("/", "_") if case.name in names else case.name
+            cases.append(replace(case, name=name, side=split, aliases=(case.name,)))
+            used.update(case.image_files)
+            names.add(name)
+    return cases
+
+
 def _label_stem(stem: str) -> str:
-    return stem.replace("imagesTr/", "labelsTr/", 1)
+    return stem.replace("images", "labels", 1)
 
 
-def _stems_in_images_tr(files: _Files) -> list[str]:
+def _training_stems(files: _Files) -> list[str]:
     found = [(stem, path) for stem, group in files.by_stem.items() if stem.startswith("imagesTr/") for path in group]
     ending = files.description.ending
     stems = {stem for stem, path in found if same_format(ending_of(path.name), ending or NIFTI[0])}
     if found and ending and not stems:
         kinds = count_kinds(path for _, path in found)
         raise invalid(f'has the "file_ending" {ending}, but imagesTr holds {kinds}', "correct it")
+    return _case_stems(files, list(stems or dict(found)))
+
+
+def _case_stems(files: _Files, stems: Sequence[str]) -> list[str]:
     groups = defaultdict(list)
-    for stem in sorted(stems or dict(found)):
+    for stem in sorted(stems):
         groups[re.sub(r"_\d{4}$", "", stem)].append(stem)
     cases = []
     for case, members in groups.items():

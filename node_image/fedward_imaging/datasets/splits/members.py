@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, cast
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice
+from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
 from fedward_imaging.datasets.splits.patients import case_patients
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in
@@ -38,6 +38,7 @@ def checked_candidate(
         image=checked.image_digest or "",
         label=checked.label_digest or "",
         is_listed_for_test=is_listed_for_test,
+        is_held_out=is_listed_for_test or checked.case.side in (VALIDATION, ""),
     )
 
 

@@ -35,7 +35,7 @@ class Rank(IntEnum):
     CASE_LIST = auto()
     """The patterns, the table or the lists that give the cases themselves."""
     DECLARATION = auto()
-    """The fields of dataset.json about patients, and the files that hold a split."""
+    """The fields of dataset.json about patients."""
     LABEL_TABLE = auto()
     """The columns of the table of classes, or those that dataset.json names beside it."""
 
@@ -77,8 +77,7 @@ def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
 
     Cases to which dataset.json gives one patient stay together, even if a table of classes separates them. Every name
     that any source has for the patient is kept as an alias, so that an opt-out can use it. If no case is proposed for
-    validation, the training cases get no split, so that some are chosen for validation at random. That does not apply
-    to cases that a split file assigns.
+    validation, the training cases get no split, so that some are chosen for validation at random.
     """
     ranked = sorted(proposals, key=lambda each: -each.rank)
     of_patients = [each for each in ranked if each.topic is Topic.PATIENTS]
@@ -87,8 +86,7 @@ def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
 
     def settle(case: Case) -> Case:
         split = _value(case, of_split)
-        deciding = _strongest(case, of_split)
-        if split == TRAINING and not has_validation and deciding and deciding.rank is not Rank.DECLARATION:
+        if split == TRAINING and not has_validation:
             split = None
         names = list(filter(None, (_value(case, [each]) for each in of_patients)))
         aliases = tuple(dict.fromkeys([*case.aliases, *names]))
@@ -103,6 +101,12 @@ def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
         if followed := sorted({strongest.source for case in cases if (strongest := _strongest(case, own))}):
             sources[topic.value] = " and ".join(followed)
     return replace(folder, cases=tuple(cases), test_cases=tuple(map(settle, folder.test_cases)), sources=sources)
+
+
+def proposed_splits(cases: Sequence[Case], proposals: Sequence[Proposal]) -> list[str | None]:
+    """Return the split that the highest-ranking source gives each case, before any is left to chance."""
+    ranked = sorted((each for each in proposals if each.topic is Topic.SPLIT), key=lambda each: -each.rank)
+    return [_value(case, ranked) for case in cases]
 
 
 def _key(case: Case) -> _Key:

@@ -7,13 +7,15 @@ segmentation and classification.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, Description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
+from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits import patient_folders
+from fedward_imaging.datasets.splits.declared import with_declared_split
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders, unfollowed_folder_notices
 from fedward_imaging.datasets.splits.patients import (
     declared_patients,
@@ -21,15 +23,22 @@ from fedward_imaging.datasets.splits.patients import (
     shared_folder_notices,
     with_distinct_patients,
 )
-from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, proposals_in, propose, resolve
-from fedward_imaging.datasets.splits.split_files import declared_split, fold_notices, follow_split_json
+from fedward_imaging.datasets.splits.proposals import (
+    Proposal,
+    Rank,
+    Topic,
+    proposals_in,
+    propose,
+    proposed_splits,
+    resolve,
+)
+from fedward_imaging.datasets.unread.search import unread_description_notices
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
-from fedward_protocol.reasons import RefusedError
 
 
 def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
-    """Return the patients and splits that the list of cases, dataset.json and the split files state for the cases.
+    """Return the patients and splits that the list of cases and dataset.json state for the cases.
 
     Each statement is a `Proposal`, whose rank decides between sources that disagree.
 
@@ -45,21 +54,26 @@ def declared_proposals(folder: Folder, description: Description) -> list[Proposa
         if not any(names):
             raise invalid('has a "patientFolder" below the deepest folder', "count from 1 for those beside it")
         proposals += _patients(Rank.DECLARATION, f"the folders of level {level}", cases, names)
-    return proposals + declared_split(folder, description)
+    return proposals
 
 
 def settle(
-    folder: Folder, description: Description, proposals: Sequence[Proposal], grouping: Sequence[str | None] = ()
+    folder: Folder,
+    description: Description,
+    proposals: Sequence[Proposal],
+    grouping: Sequence[str | None] = (),
+    files: Sequence[Path] = (),
 ) -> Folder:
-    """Give each case its final patient and split, from `proposals` and from the names of its folders.
+    """Give each case its final patient and split, from `proposals`, from its folders and from the lists of splits.
 
     Warn about folders that look like patients or splits but are not used as such.
 
     Args:
         folder: the data set's cases with their labels.
         description: the data set's dataset.json. If it lists the cases, the names of folders are ignored.
-        proposals: the patients and splits that dataset.json, split files and tables state for the cases.
+        proposals: the patients and splits that dataset.json and tables state for the cases.
         grouping: for each case, the folder that stands for its patient in the data set's layout, whatever its name.
+        files: the data set's files, if the caller has listed them.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if those folders may as well be years or centres.
@@ -76,21 +90,24 @@ def settle(
         guessed += patients
         if patients and not doubts:
             notices = _without(notices, NoticeCode.SAME_PATIENT_SUSPECTED)
-    if not is_described and not (root / SPLIT).exists():
+    if not is_described:
         splits = zip(folder.cases, splits_of_folders(root, folder.cases), strict=True)
         guessed += propose(Topic.SPLIT, Rank.FOLDER, "the folders", [(case, split) for case, split in splits if split])
     folder = resolve(folder, [*proposals, *guessed])
     if description.has_distinct_patients:
         folder = with_distinct_patients(folder, DESCRIPTION)
-    if any(case.side for case in folder.cases):  # a table's unused columns no longer matter
-        notices = _without(notices, NoticeCode.SPLIT_NOT_APPLIED)
     is_warned = any(each.code == NoticeCode.SAME_PATIENT_SUSPECTED for each in notices)
     if not (has_patients or is_warned or description.declares_patients):
         labelled = [case for case in folder.cases if not folder.is_unclassified(case)]
         doubts = shared_folder_notices(description.folder, labelled) or doubts
-    with suppress(RefusedError):  # reported when the cases are divided
-        notices += unfollowed_folder_notices(root, follow_split_json(root, folder.cases))
-    return replace(folder, notices=notices + doubts + fold_notices(description))
+    files = files or walk(root)[0]
+    folder = replace(folder, notices=notices + doubts + unread_description_notices(root, files, description))
+    folder = with_declared_split(folder, description, files, proposed_splits(folder.cases, [*proposals, *guessed]))
+    if description.split_from or any(
+        each.code == NoticeCode.SPLIT_NOT_APPLIED and each.cases for each in folder.notices
+    ):
+        return folder
+    return replace(folder, notices=folder.notices + unfollowed_folder_notices(root, folder.cases))
 
 
 def _is_described(folder: Folder, description: Description) -> bool:

@@ -9,13 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder
-from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases
 from fedward_imaging.datasets.splits.split_files import follow_split_json
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.patient_split import reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.plan import Data
-from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.reasons import RefusedError
 
 
 class _Split(Enum):
@@ -54,7 +52,7 @@ def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str
         RefusedError: MALFORMED if the split cannot be followed; guessing another would leak held-out cases.
     """
     seed = seed_of_split(seed, data.split_seed)
-    entries = _declared(root, cases, data)
+    entries = _declared(follow_split_json(root, cases), data)
     placed = _hold_out(entries, data.withheld_from_test, seed)
     if not data.validation_fraction:
         placed = _without_drawn_validation(placed, entries)
@@ -107,7 +105,9 @@ def _with_test_patients(folder: Folder, data: Data) -> list[_Entry]:
 
     A test patient is one who also has a scan among the data set's test cases. Validation cases are not moved.
     """
-    entries = _declared(folder.root, folder.cases, data)
+    if folder.split_fault:
+        raise RefusedError(*folder.split_fault)
+    entries = _declared(folder.cases, data)
     for index in _of_test_patients(folder, data):
         if entries[index].split is not _Split.VALIDATION:
             entries[index] = replace(entries[index], split=_Split.TEST)
@@ -125,22 +125,12 @@ def _of_test_patients(folder: Folder, data: Data) -> list[int]:
     return [index for index in range(len(folder.cases)) if patients[index] in tested]
 
 
-def _declared(root: Path | None, cases: Sequence[Case], data: Data) -> list[_Entry]:
-    """Return each case's patient, and the split that the data set declares for the case, if any.
-
-    Raise a RefusedError if that puts a patient in both training and validation.
-    """
-    if root is not None:
-        cases = follow_split_json(root, cases)
-    entries = [
+def _declared(cases: Sequence[Case], data: Data) -> list[_Entry]:
+    """Return each case's patient, and the split that the data set declares for the case, if any."""
+    return [
         _Entry(patient, _Split(case.side), is_declared_test=case.side == TEST)
         for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True)
     ]
-    if both := _patients_in(entries, _Split.TRAINING) & _patients_in(entries, _Split.VALIDATION):
-        cause = f"the data set's split puts {len(both)} of its patients in both training and validation"
-        remedy = "move all cases of a patient into the same split"
-        raise with_example(RefusedError(Reason.MALFORMED, cause, remedy), listed(sorted(both)))
-    return entries
 
 
 def _hold_out(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:

@@ -22,7 +22,7 @@ SPLIT = re.compile("split")
 _ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
 PERHAPS_PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant|person|case)(s?name|{_NUMBER})?")
 PERHAPS_SPLIT = re.compile(r"(data|sub)?set|k?fold|partition|traintest|(data|traintest)split")
-"""Columns that match this or `PERHAPS_PATIENT` get only a warning, because they can also mean something else."""
+"""Columns that match this or `PERHAPS_PATIENT` can also mean something else."""
 
 _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
 """What people, R, pandas, databases and spreadsheets write for a missing value."""
@@ -39,6 +39,12 @@ class ColumnMissingError(TableError):
 def is_key(name: str) -> bool:
     """Return whether a column's name stands for cases, patients or the split, and so for no target."""
     return any(has_role(name, role) for role in _ROLES)
+
+
+def is_identifier(name: str) -> bool:
+    """Return whether a column's name stands for files, cases or patients, or is like record_id."""
+    is_usual = any(has_role(name.removesuffix("s"), role) for role in (FILE, CASE, PATIENT, UNSPECIFIC))
+    return is_usual or bool(re.search(r"([\W_](?i:u?id)|[a-z](U?ID|Id))s?$", name))
 
 
 def columns_with(table: Table, role: re.Pattern[str]) -> list[int]:

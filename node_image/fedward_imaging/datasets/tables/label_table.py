@@ -12,7 +12,8 @@ from fedward_imaging.datasets.cases import TEST, Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
-from fedward_imaging.datasets.splits.split_names import folder_split, split_named, split_within
+from fedward_imaging.datasets.splits.lists.wording import split_of_cell
+from fedward_imaging.datasets.splits.split_names import folder_split, split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table, read_table
@@ -154,7 +155,13 @@ class _CaseColumns:
         matches = self.matches(column)
         is_for_part = matches > _FEWEST_IN_PART and 2 * matches > len(self.index.scans)
         is_text = not all(cell.isdecimal() for cell in self.table.values(column))
-        return 2 * matches > len(self.table.rows) or (is_for_part and is_text)
+        return 2 * matches > self._count_records(column) or (is_for_part and is_text)
+
+    def _count_records(self, column: int) -> int:
+        """Return the number of rows, in which those that repeat an identifier such as record_id count once."""
+        is_identifier = columns.is_identifier(self.table.columns[column])
+        distinct = len(set(self.table.values(column)))
+        return distinct if is_identifier and 2 * distinct > len(self.index.scans) else len(self.table.rows)
 
     def _is_within_patient(self, column: int) -> bool:
         if self.patient is None or column == self.patient:
@@ -263,7 +270,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         names = {row.line: columns.identifier_in(table, row, layout.patient) for row in rows}
         names = {line: name for line, name in names.items() if columns.class_in(name)}
         patient = agreed("the patient", names, {line: caseless(name) for line, name in names.items()})
-    if layout.split is not None:
+    if layout.split is not None and layout.targets:
         splits = {row.line: split_in(table, row, layout.split) for row in rows}
         split = agreed("the split", splits, splits)
     if split and scan.side is not None and split != scan.side:
@@ -283,7 +290,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
 def split_in(table: Table, row: Row, column: int) -> str:
     """Return the split that a cell names, or "" if it is empty."""
     cell = row.cells[column]
-    split = split_named(cell) or split_within(cell) if columns.class_in(cell) else ""
+    split = split_within(cell) or split_of_cell(cell) if columns.class_in(cell) else ""
     if split is None:
         detail = f'{table.title} must give the "split" as train, val or test, or leave it empty'
         raise RefusedError(Reason.MALFORMED, detail, f"correct line {row.line}")

@@ -1,20 +1,17 @@
-"""Look at the tables that do not give the classes: they may have the patients, the split, or a misspelt target."""
+"""Look at the tables that do not give the classes: they may have the patients, or a misspelt target."""
 
 from __future__ import annotations
 
 import difflib
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import islice
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import SPLIT, Description, invalid
+from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
-from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
 from fedward_imaging.datasets.tables.row_index import RowIndex
@@ -25,20 +22,15 @@ from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
 
-_MOST_LISTS = 32
-_START_OF_LIST = 4096
-_LONGEST_LIST = 1 << 20
-"""The most characters read from a training list. `_START_OF_LIST` is the limit for validation and test lists."""
-
 
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
-    """Read patients and splits for a segmentation data set from the first table that names most of its scans.
+    """Read the patients of a segmentation data set from the first table that names most of its scans.
 
     Other tables are not used, because they may serve another purpose.
 
     Returns:
-        The data set with that table and with warnings about other tables, and the assignments of cases to patients and
-        splits that the table gives.
+        The data set with that table and with warnings about other tables, and the assignments of cases to patients
+        that the table gives.
     """
     root = folder.root
     assert root is not None
@@ -62,7 +54,7 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
                 warned = with_unread_table(folder, tables[0], index, refused)
             continue
         names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
-        if names_most and (reading.proposals or reading.notices or description.columns):
+        if names_most and (reading.proposals or reading.notices or description.columns or "split" in reading.columns):
             gives_patients = any(each.topic is Topic.PATIENTS for each in reading.proposals)
             recorded = reading.record_in(folder if gives_patients else warned)
             return replace(recorded, cases=tuple(reading.cases)), list(reading.proposals)
@@ -72,9 +64,9 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
 def read_beside_classes(
     folder: Folder, candidates: Candidates, wanted: Wanted, description: Description
 ) -> tuple[Folder, list[Proposal]]:
-    """Read patients and splits for a classification data set from tables other than its table of classes.
+    """Read the patients of a classification data set from tables other than its table of classes.
 
-    Only columns that dataset.json names are used. Other columns that look like patients or splits get a warning.
+    Only columns that dataset.json names are used. Other columns that look like patients get a warning.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
@@ -92,7 +84,7 @@ def read_beside_classes(
                 folder = replace(folder, notices=folder.notices + _target_notices(table, index, wanted))
             reading = read_rows([table], index, {}, description)
             if is_declared:
-                proposals = _declared_columns(folder, reading, description) + proposals
+                proposals = [replace(each, rank=Rank.LABEL_TABLE) for each in reading.proposals] + proposals
                 folder = replace(folder, tables=(*folder.tables, table))
             else:
                 folder = _warn(folder, reading)
@@ -110,7 +102,7 @@ def read_beside_classes(
 
 
 def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
-    """Add a warning if an unusable table names scans, and has patients or splits that the cases lack.
+    """Add a warning if an unusable table names scans, and has patients that the cases lack.
 
     `refused` says why the table cannot be used.
     """
@@ -120,72 +112,26 @@ def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: Re
 
 
 def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
-    """Return the data set with a warning if an unreadable table would have given the cases' patients or split.
+    """Return the data set with a warning if an unreadable table would have given the cases' patients.
 
     `names` are the table's column names, and `refused` says why it cannot be read. There is no warning if the cases
     already have that information.
     """
-
-    def has(role: re.Pattern[str]) -> bool:
-        return any(columns.has_role(name, role) for name in names)
-
-    if has(columns.PATIENT) and not any(case.patient for case in folder.cases):
-        code, lost = NoticeCode.SAME_PATIENT_SUSPECTED, "patients"
-    elif has(columns.SPLIT) and not any(case.side for case in folder.cases):
-        code, lost = NoticeCode.SPLIT_NOT_APPLIED, "split"
-    else:
+    if not any(columns.has_role(name, columns.PATIENT) for name in names) or any(case.patient for case in folder.cases):
         return folder
-    message = f"a table with the {lost} of the cases is not used, because {refused.cause}"
-    return replace(folder, notices=(*folder.notices, Notice(code, 1, message, f"To use it, {refused.remedy}.")))
-
-
-def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
-    """Warn if files such as train.txt and val.txt list scans, and nothing gives a split."""
-    assert folder.root is not None
-    if any(case.side for case in folder.cases) or any(path.name == SPLIT for path in files):
-        return folder
-    index = RowIndex(folder.root, folder.cases)
-    read = {table.path for table in folder.tables}
-    texts = [path for path in files if path.suffix.lower() in (".txt", ".csv")]
-    held_out = (path for path in texts if path not in read and split_within(path.stem) in (VALIDATION, TEST))
-    is_warned = any(each.code == NoticeCode.SPLIT_NOT_APPLIED for each in folder.notices)
-    classified = {position for position, case in enumerate(folder.cases) if case.classes or not folder.targets}
-
-    def holds_out(path: Path) -> bool:
-        scans = classified & _listed_scans(path, index, _START_OF_LIST)
-        if scans and split_within(path.stem) == TEST:
-            # A test set with its own numbering repeats names of the training list, and means other files.
-            for other in islice((each for each in texts if split_within(each.stem) == TRAINING), _MOST_LISTS):
-                scans -= _listed_scans(other, index, _LONGEST_LIST)
-        return bool(scans)
-
-    if is_warned or not any(map(holds_out, islice(held_out, _MOST_LISTS))):
-        return folder
-    message = "cases are split by Fedward, although a file that is named like a split lists some of them"
-    remedy = f'To keep that split, list the cases under "training", "validation" and "test" in a {SPLIT}.'
-    return replace(folder, notices=(*folder.notices, Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy)))
-
-
-def _listed_scans(path: Path, index: RowIndex, length: int) -> set[int]:
-    """Return the indices of the scans that a text file lists, one at the start of each line.
-
-    Only the first `length` characters are read.
-    """
-    with suppress(OSError), path.open(encoding="utf-8-sig", errors="replace") as file:
-        lines = file.read(length).splitlines()
-        names = {name for line in lines for name in (line.strip(), re.split(r"[,;\s]", line)[0]) if name}
-        return {position for name in names for position in index.find(name)}
-    return set()
+    message = f"a table with the patients of the cases is not used, because {refused.cause}"
+    notice = Notice(NoticeCode.SAME_PATIENT_SUSPECTED, 1, message, f"To use it, {refused.remedy}.")
+    return replace(folder, notices=(*folder.notices, notice))
 
 
 def check_declared_columns(folder: Folder, description: Description) -> None:
-    """Refuse a declared column of patients or splits that is in no table that was read."""
+    """Refuse a declared column of patients that is in no table that was read."""
     for role in _lacking(folder, description):
         raise invalid(f'has a "{role}Column" that no table of the scans has', "correct that name")
 
 
 def _lacking(folder: Folder, description: Description) -> dict[str, str]:
-    declared = {role: name for role, name in description.columns.items() if role != "scan"}
+    declared = {role: name for role, name in description.columns.items() if role == "patient"}
     return {
         role: name
         for role, name in declared.items()
@@ -193,17 +139,10 @@ def _lacking(folder: Folder, description: Description) -> dict[str, str]:
     }
 
 
-def _declared_columns(folder: Folder, reading: Reading, description: Description) -> list[Proposal]:
-    [table] = reading.tables
-    roles = {role for role, name in _lacking(folder, description).items() if columns.has_column(table, name)}
-    topics = {Topic.PATIENTS if role == "patient" else Topic.SPLIT for role in roles}
-    return [replace(each, rank=Rank.LABEL_TABLE) for each in reading.proposals if each.topic in topics]
-
-
 def _warn(folder: Folder, reading: Reading) -> Folder:
-    """Return the data set with warnings that the patient or split column of the table in `reading` is not used.
+    """Return the data set with warnings that the patient column of the table in `reading` is not used.
 
-    A warning is skipped if the cases already have patients or splits, or if the data set already has that warning.
+    A warning is skipped if the cases already have patients, or if the data set already has that warning.
     """
     rows = [row for row, case in zip(reading.cases, folder.cases, strict=True) if row.lines and case.classes]
     found = {each.code: each for each in reading.notices} if rows else {}
@@ -212,15 +151,9 @@ def _warn(folder: Folder, reading: Reading) -> Folder:
         message = "a patient may end up in two splits, because a table that names the patients is not used"
         line = setting("patientColumn", reading.columns["patients"][0])
         found[NoticeCode.SAME_PATIENT_SUSPECTED] = _about(rows, NoticeCode.SAME_PATIENT_SUSPECTED, message, line)
-    if "split" in reading.columns and len({row.side for row in rows}) > 1:
-        message = "cases are split by Fedward, because a table that gives a split is not used"
-        line = setting("splitColumn", reading.columns["split"][0])
-        found[NoticeCode.SPLIT_NOT_APPLIED] = _about(rows, NoticeCode.SPLIT_NOT_APPLIED, message, line)
     settled = {each.code for each in folder.notices}
     if any(case.patient for case in folder.cases):
         settled.add(NoticeCode.SAME_PATIENT_SUSPECTED)
-    if any(case.side for case in folder.cases):
-        settled.add(NoticeCode.SPLIT_NOT_APPLIED)
     return replace(folder, notices=(*folder.notices, *(each for code, each in found.items() if code not in settled)))
 
 

@@ -17,6 +17,8 @@ from fedward_protocol.datasets.name_index import Named, NameIndex
 
 _LONG_NUMBER = re.compile(r"[^\W\d_]+[-_]?(\d{5,})")
 """Matches a name such as s50414, with at least five digits. A shorter number could be a row number."""
+_UPLOADED = re.compile(r"(?:.*/)?[0-9a-f]{8}-([^/]+\.\w+)")
+"""Matches a file that was uploaded to Label Studio, which puts a hash before its name."""
 
 
 class RowIndex:
@@ -38,6 +40,8 @@ class RowIndex:
         key = (cell, is_patient, is_loose)
         if key not in self._found:
             found = self._names.find(cell, is_patient=is_patient)
+            if not found and (uploaded := _UPLOADED.fullmatch(cell)):
+                found = self._names.find(uploaded[1])
             self._found[key] = frozenset(found or (self._parts.get(words_of(cell), set()) if is_loose else set()))
         return self._found[key]
 

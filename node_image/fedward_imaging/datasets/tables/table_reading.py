@@ -109,7 +109,7 @@ def read_rows(
     description: Description,
     lists: Mapping[str, str] | None = None,
 ) -> Reading:
-    """Read each scan's patient and split from the tables, and its classes from the columns that `wanted` names."""
+    """Read each scan's patient from the tables and, if any targets are `wanted`, its classes and its split."""
     layouts = [layout_of(table, index, list(wanted), description) for table in tables]
     cases = list(index.scans)
     for table, layout in zip(tables, layouts, strict=True):
@@ -133,7 +133,7 @@ def read_rows(
     splits = [(case, case.side) for case, scan in pairs if case.side != scan.side]
     rank = Rank.LABEL_TABLE if wanted else Rank.FOUND_TABLE
     proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
-    proposals += propose(Topic.SPLIT, rank, names, splits)
+    proposals += propose(Topic.SPLIT, rank, names, splits if wanted else [])
     reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals)
     return replace(reading, notices=_notices(reading, layouts[0], index, description))
 

@@ -13,7 +13,6 @@ from collections.abc import Mapping, Sequence
 from fedward_imaging.datasets.cases import Case, Notice, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import setting
-from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.words import folder_words
@@ -34,7 +33,7 @@ _MANY_BLANKS = 0.1
 
 
 def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Warn about columns that seem to give the patients or the split that the cases lack.
+    """Warn about columns that seem to give the patients that the cases lack.
 
     Args:
         table: the table of labels.
@@ -53,16 +52,6 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
             "a patient may end up in two splits, because a column that seems to name patients is not used",
             "If it names patients, or lesions that must stay together, add to dataset.json:",
             setting("patientColumn", table.columns[max(likeness, key=likeness.__getitem__)]),
-        )
-    placed = [column for column in unused if _holds_splits(cells[column])]
-    named = [column for column in unused if _names_folds(table.columns[column], cells[column])]
-    if not any(case.side for case in cases) and (placed or named):
-        notices += notice_about(
-            names,
-            NoticeCode.SPLIT_NOT_APPLIED,
-            "cases are split by Fedward, because a column that seems to give a split or folds is not used",
-            f"To keep that split, {'add' if placed else 'write train, val or test in it, and add'} to dataset.json:",
-            setting("splitColumn", table.columns[(placed or named)[0]]),
         )
     return notices
 
@@ -112,15 +101,6 @@ def _all_of(cases: Mapping[str, Sequence[str]]) -> list[str]:
 
 def _are_numbers(values: set[str]) -> bool:
     return all(value.isdecimal() for value in values - {"-1"})
-
-
-def _holds_splits(cells: Sequence[str]) -> bool:
-    splits = [split_within(cell) for cell in cells if cell]
-    return len(set(splits) - {None}) > 1 and sum(map(bool, splits)) >= _MOSTLY * len(splits)
-
-
-def _names_folds(name: str, cells: Sequence[str]) -> bool:
-    return columns.has_role(name, columns.PERHAPS_SPLIT) and 1 < len(set(filter(None, cells))) < len(cells)
 
 
 def _patient_likeness(name: str, cells: Sequence[str], cases: Sequence[Case]) -> int:

@@ -28,6 +28,11 @@ class WorkbookError(Exception):
 
 def read_sheets(path: Path) -> list[Sheet]:
     """Return the visible sheets. A formula gives the value that it had when the file was saved."""
+    return list(read_titled_sheets(path).values())
+
+
+def read_titled_sheets(path: Path) -> dict[str, Sheet]:
+    """Return the visible sheets by their titles."""
     import openpyxl  # takes longer to import than a small data set to check
 
     try:
@@ -40,7 +45,7 @@ def read_sheets(path: Path) -> list[Sheet]:
         with warnings.catch_warnings(), path.open("rb") as stream:
             warnings.simplefilter("ignore")  # about styles and extensions
             workbook = openpyxl.load_workbook(stream, read_only=True, data_only=True, keep_links=False)
-            return [_rows(sheet) for sheet in workbook.worksheets if sheet.sheet_state == "visible"]
+            return {sheet.title: _rows(sheet) for sheet in workbook.worksheets if sheet.sheet_state == "visible"}
     except WorkbookError:
         raise
     except Exception as error:  # a damaged file makes the library raise anything

@@ -1,1 +1,1 @@
-"""Find files that declare a split, exclusions or a description, but that Fedward does not read."""
+"""Find files that declare exclusions or a description, but that Fedward does not read."""

@@ -10,7 +10,6 @@ from tests.unit.imaging.datasets.classified_sites import pictures, table, volume
 
 from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.refusals import explain
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.cohort import Changes, Cohort
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
@@ -144,10 +143,8 @@ def test_the_table_fixes_the_split_and_keeps_patients_on_one_side(root):
     sides = [[each.patient for each in side] for side in (split.training, split.validation, split.test)]
     assert sides == [["A", "B"], ["C"], ["D"]]
     table(root, "image,patient,split,grade\n007,A,train,1\n008,B,train,2\n010,a,val,2\n")
-    with pytest.raises(RefusedError, match="in both training and validation") as refused:
-        load(root, {"grade": ("1", "2")})
-    assert "(A)" in explain(refused.value)
-    assert "(A)" not in str(refused.value), "the hub receives this text"
+    split = load(root, {"grade": ("1", "2")})
+    assert [[each.patient for each in side] for side in (split.training, split.validation)] == [["B"], ["A"]]
 
 
 def test_an_opt_out_may_use_the_name_of_the_table_or_of_the_description(root):

@@ -56,7 +56,7 @@ def test_a_patient_of_the_test_list_is_not_trained_on(tmp_path):
     [
         ({"training": entries(NAMES), "validation": entries(NAMES[:1])}, "also for validation"),
         ({"training": entries(NAMES), "test": [".\\imagesTr\\case0.nii"]}, "also for validation or test"),
-        ({"validation": entries(NAMES[:1]), "patientPattern": "case"}, "1 of its patients in both"),
+        ({"validation": entries(NAMES[:1]), "patientPattern": "case"}, "none left to train on"),
         ({"training": [{"label": "case0"}]}, "each case"),
         ({"file_ending": ".png"}, "holds 6 .nii.gz"),
         ({"file_ending": ".npy"}, "cannot be read"),
@@ -267,16 +267,11 @@ def test_a_table_fixes_the_split_in_every_layout(layout, tmp_path):
     assert (split.training, split.validation) == (list(NAMES[:3]), list(NAMES[3:5]))
 
 
-def test_a_table_that_cannot_be_followed_is_refused_and_one_without_a_split_is_ignored(tmp_path):
-    write_table(nnunet(tmp_path), "abcdef")
-    with pytest.raises(RefusedError, match="is the name of a case"):
-        find_cases(tmp_path)
+def test_a_table_that_is_not_followed_gets_a_warning_and_one_without_a_split_is_ignored(tmp_path):
+    write_table(nnunet(tmp_path), [f"other{number}" for number in range(6)])
+    assert warnings_of(tmp_path) == {"SplitNotApplied": 1}
     write_table(nnunet(tmp_path, validation=entries(NAMES[:1])))
-    with pytest.raises(RefusedError, match="split differently"):
-        find_cases(tmp_path)
-    (tmp_path / "meta.csv").write_text("Image ID;official split\ncase0;val")
-    with pytest.raises(RefusedError, match="correct line 2"):
-        find_cases(tmp_path)
+    assert (split_of(tmp_path).validation, warnings_of(tmp_path)) == (["case0"], {"SplitNotApplied": 4})
     (tmp_path / "meta.csv").write_text("image_id;protocol\ncase0;split bolus")
     assert split_of(tmp_path).validation == ["case0"]
 
@@ -290,23 +285,31 @@ def test_the_lists_of_dataset_json_fix_the_split_in_every_layout(layout, image, 
 
 
 @pytest.mark.parametrize("key", ["training", "val", "test"])
-@pytest.mark.parametrize("names", [["case3", "absent"], ["absent"]])
-def test_a_list_with_cases_that_are_absent_is_refused(key, names, tmp_path):
-    declare(masks(tmp_path), **{key: names})
-    with pytest.raises(RefusedError, match=f'"{key}" that are not in the folder; correct or remove'):
-        find_cases(tmp_path)
-    declare(tmp_path, **{key: ["case3"]})
-    assert len(find_cases(tmp_path).cases) == len(NAMES)
+def test_absent_cases_are_counted_and_a_list_of_only_such_gets_a_warning(key, tmp_path):
+    declare(masks(tmp_path), **{key: ["case3", "absent"]})
+    assert find_cases(tmp_path).sources["split"] == "dataset.json (listed, but not in the folder: 1)"
+    declare(tmp_path, **{key: ["absent"]})
+    assert [each.code for each in find_cases(tmp_path).notices] == ["SplitNotApplied"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "own", "others"),
+    [
+        ({"training": ["old/copy/case3.nii.gz"]}, None, ""),
+        ({"dataset": {"case3": {"images": ["old/copy/case3.nii.gz"]}}}, None, ""),
+        ({"test": ["old/copy/case3.nii.gz"]}, "test", None),
+    ],
+)
+def test_a_list_may_name_the_converted_copy_of_a_case(fields, own, others, tmp_path):
+    save(tmp_path / "old/copy/case3.nii.gz", noise("case3"))
+    declare(masks(tmp_path), **fields)
+    assert [case.side for case in find_cases(tmp_path).cases] == [own if name == "case3" else others for name in NAMES]
 
 
 @pytest.mark.parametrize("layout", [masks, brats])
 @pytest.mark.parametrize(
     ("fields", "detail"),
     [
-        ({"training": ["old/copy/case3.nii.gz"]}, "no cases of a folder"),
-        ({"dataset": {"case3": {"images": ["old/copy/case3.nii.gz"]}}}, "no cases of a folder"),
-        ({"test": ["old/copy/case3.nii.gz"]}, "no cases of a folder"),
-        ({"test": ["old/copy"]}, "no cases of a folder"),
         ({"training": 4}, "as a list"),
         ({"val": "case3"}, "as a list"),
         ({"test": {"image": "case3"}}, "as a list"),

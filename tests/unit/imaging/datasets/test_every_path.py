@@ -164,7 +164,7 @@ def test_the_inspection_counts_what_the_check_counts_and_reads_no_excluded_case(
     assert found == check_folders([root], Data(dataset="site")).surveys[root].inspection
 
 
-@pytest.mark.parametrize("name", ["dataset.JSON", "dataset.json.txt", "Split.json", "split.json.json"])
+@pytest.mark.parametrize("name", ["dataset.JSON", "dataset.json.txt"])
 @pytest.mark.parametrize("path", [declarations, program_split])
 def test_declarations_in_a_misnamed_file_are_not_ignored(root, path, name):
     (root / "dataset.json").rename(root / name)

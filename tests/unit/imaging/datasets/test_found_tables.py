@@ -196,9 +196,8 @@ def test_a_column_that_groups_cases_like_patients_gets_a_warning(tmp_path, cells
     assert survey(tmp_path, targets={"grade": ()}).patients == len(set(cells))
 
 
-def test_a_column_of_sides_gets_a_warning_under_any_name(tmp_path):
+def test_a_column_of_sides_is_followed_under_any_name(tmp_path):
     site(tmp_path, grade="ab" * 4, Gruppe=["Training set"] * 5 + ["validate"] * 2 + ["test"])
-    follow(tmp_path, settings(tmp_path)["SplitNotApplied"])
     sides = Counter(side for _, side in survey(tmp_path, targets={"grade": ()}).sides)
     assert sides == {"training": 5, "validation": 2}
 
@@ -349,7 +348,6 @@ def test_patients_or_a_split_that_are_not_followed_get_a_warning(wards, name, te
     assert list(settings(wards)) == [code]
 
 
-def test_a_list_of_test_cases_that_is_not_followed_stops_the_site(wards):
+def test_a_list_of_test_cases_is_followed(wards):
     (wards / "test_list.txt").write_text("e00.png\ne01.png\n")
-    with pytest.raises(RefusedError, match=r"split\.json"):
-        settings(wards)
+    assert [case.name for case in find_any(wards).cases if case.side == "test"] == ["e00", "e01"]

@@ -1,11 +1,10 @@
 """A case that the hospital holds out is not used because of a file's name or place, or because it has a copy."""
 
-import json
 import shutil
 
 import pytest
 from PIL import Image
-from tests.unit.imaging.datasets.sites import declare, nnunet, write
+from tests.unit.imaging.datasets.sites import declare, write
 from tests.unit.imaging.datasets.test_pairs import NUMBERS, drawing, lay_out, warnings_of
 
 from fedward_imaging.datasets.refusals import explain
@@ -14,26 +13,6 @@ from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
 NAMES = [f"c{number}" for number in NUMBERS]
-SPLIT = {"training": NAMES[:8], "validation": NAMES[8:10], "test": NAMES[10:]}
-ROWS = "".join(f"{name};{split}\n" for split, names in SPLIT.items() for name in names)
-SPLITS = {
-    "Meier/split.json": json.dumps(SPLIT),
-    "splits.json": json.dumps(SPLIT),
-    "Meier/Split (1).JSON": json.dumps({name: split for split, names in SPLIT.items() for name in names}),
-    "Meier/splits_final.json": json.dumps([{"train": NAMES[:8], "val": NAMES[8:10]}]),
-    "dataset_0.json": json.dumps({"validation": [{"image": "images/c18.png"}]}),
-    "train_test_split.yaml": "val: [c18, c19]\ntest:\n  - c20\n",
-    "data_split.json": "// no valid JSON\n" + json.dumps(SPLIT),
-    "split.csv": ROWS,
-    "partition.tsv": "val\ttest\nc18\tc20\n",
-    "test.txt": "c20\nc21\n",
-    "Meier_test_list.txt": "D:\\old\\c20.npy.h5 1\r\n",
-    "testdata.txt": "c20",
-    "split.jsonc": json.dumps(SPLIT),
-    "lists/val.lst": "c18.png",
-    "Hold-Out.txt": "c21, second opinion",
-    "train.txt": "\n".join(NAMES[:8]),
-}
 EXCLUSIONS = {
     "exclude.txt": "c20",
     "Meier/excluded_cases.csv": "case,reason\nc20,moved",
@@ -67,16 +46,6 @@ def assert_stops(root, name):
     assert "Meier" not in str(refused.value)
 
 
-@pytest.mark.parametrize("name", SPLITS)
-def test_an_unread_split_stops_the_site_until_split_json_agrees(root, name):
-    put(root, name, SPLITS[name])
-    assert_stops(root, name)
-    put(root, "split.json", json.dumps({"training": NAMES[2:], "validation": NAMES[:2]}))
-    assert_stops(root, name)
-    put(root, "split.json", json.dumps(SPLIT))
-    assert used(root) == set(NAMES[:10])
-
-
 @pytest.mark.parametrize("name", EXCLUSIONS)
 def test_unread_exclusions_stop_the_site_until_the_cases_are_set_aside(root, name):
     put(root, name, EXCLUSIONS[name])
@@ -88,27 +57,21 @@ def test_unread_exclusions_stop_the_site_until_the_cases_are_set_aside(root, nam
 @pytest.mark.parametrize(
     ("name", "text"),
     [
-        ("splits.pkl", "?"),
         ("exclude.xlsx", "damaged"),
-        ("holdout.txt", "4711"),
-        ("test.txt", "4711"),
-        ("split.csv", "case,group\n" + ROWS.replace("training", "A").replace(";", ",")),
-        ("Meier/dataset.json", '{"patients": {"c10": "A", "c11": "A"}}'),
+        ("excluded.txt", "40071123"),
         ("dataset.yaml", "setAside: [c20]"),
     ],
 )
-def test_a_declaration_that_cannot_be_compared_with_the_cases_stops_the_site(root, name, text):
+def test_an_exclusion_that_may_concern_a_used_case_stops_the_site(root, name, text):
     declare(root, labels={"spot": 255})
     put(root, name, text)
     assert_stops(root, name)
 
 
-@pytest.mark.parametrize("name", ["split.csv", "tables/meta.csv"])
-def test_a_table_beside_another_split_stops_a_standard_layout(tmp_path, name):
-    nnunet(tmp_path, NAMES[:3])
-    put(tmp_path, "split.json", json.dumps({"training": NAMES[:2], "validation": NAMES[2:3]}))
-    put(tmp_path, name, "image_id,split\nc10,test\nc11,train\nc12,val\n")
-    assert_stops(tmp_path, name)
+def test_a_second_description_with_other_fields_gets_a_warning(root):
+    declare(root, labels={"spot": 255})
+    put(root, "Meier/dataset.json", '{"patients": {"c10": "A", "c11": "A"}}')
+    assert warnings_of(root)["FieldsNotApplied"].setting == "Meier/dataset.json"
 
 
 def test_files_that_hold_no_case_out_do_not_stop_the_site(tmp_path):
@@ -143,7 +106,7 @@ def test_a_laboratory_test_is_no_split(root):
 def test_a_declaration_among_documents_is_not_taken_for_that_of_other_scans(root, beside):
     put(root, "docs/dataset.json.txt", '{"test": ["c20"]}')
     put(root, f"docs/{beside}", "")
-    assert_stops(root, "docs/dataset.json.txt")
+    assert used(root) == set(NAMES) - {"c20"}
 
 
 def copy_case(root, name, how):

@@ -128,7 +128,7 @@ def test_the_offered_pattern_of_patients_fits_the_names(tmp_path, name):
 
 
 @pytest.mark.parametrize("find", [find_any, find_segmented])
-@pytest.mark.parametrize(("key", "value"), [("patientPattern", "^(P)"), ("patientFolder", 5), ("test", ["absent"])])
+@pytest.mark.parametrize(("key", "value"), [("patientPattern", "^(P)"), ("patientFolder", 5)])
 def test_a_fault_of_the_description_is_named_beside_folders_of_classes(tmp_path, find, key, value):
     declare(lay_out(tmp_path, "ill/a{n}.png|well/b{n}.png", ""), **{key: value})
     with pytest.raises(RefusedError, match=f'"{key}"'):

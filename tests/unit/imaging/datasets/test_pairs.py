@@ -175,18 +175,22 @@ def test_masks_that_are_named_after_no_scan_get_a_warning(tmp_path):
     assert warnings_of(tmp_path, targets={"kind": ()})["MaskSuspected"].cases == ("sketch",)
 
 
-def test_a_table_with_scans_that_lack_masks_stays_a_classification(tmp_path):
+def test_a_table_with_scans_that_lack_masks_is_classified_once_its_target_is_declared(tmp_path):
     lay_out(tmp_path, "images/{n}.png", "")
     lay_out(tmp_path, "images/{n}.png", "masks/{n}.png", range(10, 14))
     (tmp_path / "labels.csv").write_text("image,grade\n" + "".join(f"{n}.png,{n % 2}\n" for n in NUMBERS))
+    assert find_any(tmp_path).has_masks
+    declare(tmp_path, targets=["grade"])
     assert (find_any(tmp_path).targets, len(find_any(tmp_path).cases)) == (("grade",), 12)
 
 
 @pytest.mark.parametrize(("size", "layout"), [((24, 32), "pairs"), ((12, 16), "folders")])
-def test_folders_of_classes_are_segmented_only_if_their_masks_fit(tmp_path, size, layout):
+def test_folders_of_declared_classes_are_segmented_only_if_their_masks_fit(tmp_path, size, layout):
     for number in NUMBERS:
         write(tmp_path / "ab"[number % 2] / f"images/{number}.png")
         write(tmp_path / "ab"[number % 2] / f"masks/{number}.png", drawing(number)[: size[0], : size[1]])
+    assert find_any(tmp_path).has_masks
+    declare(tmp_path, targets=["class"])
     assert (find_any(tmp_path).format, len(find_any(tmp_path).cases)) == (layout, 12)
 
 
@@ -273,8 +277,7 @@ def test_a_table_for_each_side_gives_split_and_patients(tmp_path):
         ("Meier.csv", "file,patient\n10.png,A\n11.png,A\n10.png,B\n", "SamePatientSuspected"),
         ("Meier.csv", "file,patient,note\n10.png,A,small, round\n11.png,A,\n", "SamePatientSuspected"),
         ("Meier.csv", "file,split\n10.png,0\n11.png,1\n", "SplitNotApplied"),
-        ("lists/val.txt", "10\n11\n", "SplitNotApplied"),
-        ("Meier_test.txt", "x/10.png y/10.png\n", "SplitNotApplied"),
+        ("lists/val.txt", "98\n99\n", "SplitNotApplied"),
         ("test_notes.txt", "Drawn by two readers.\n", None),
     ],
 )

@@ -16,7 +16,7 @@ SIDES = ["train", "train", "val", "val"]
         ({"case_id": PEOPLE}, ["SamePatientSuspected"]),
         ({"case_id": list("wxyz")}, []),
         ({"PatientName": PEOPLE, "patient": list("wwxx")}, []),
-        ({"Set": SIDES}, ["SplitNotApplied"]),
+        ({"Set": SIDES}, []),
         ({"fold": list("0011")}, ["SplitNotApplied"]),
         ({"fold": list("0011"), "split": SIDES}, []),
     ],

@@ -280,9 +280,44 @@ def test_a_folder_that_only_the_program_can_read_keeps_its_own_lists(tmp_path):
     assert federation_at(tmp_path).split([tmp_path / f"{name}.h5" for name in NAMES], NAMES).training
 
 
-@pytest.mark.parametrize("name", ["test.txt", "exclude.txt"])
-def test_a_program_that_does_not_follow_an_unread_list_by_itself_is_stopped(data, name):
-    (data / name).write_text("scan105")
+def publish_lists(root):
+    for part, names in LISTED.items():
+        (root / f"{part}.txt").write_text("\n".join(names))
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_program_follows_published_lists(data, way):
+    (data / "split.json").unlink()
+    publish_lists(data)
+    assert names_in(WAYS[way](data)) == EXPECTED
+
+
+@pytest.mark.torch
+def test_a_bundle_follows_published_lists(data):
+    (data / "split.json").unlink()
+    publish_lists(data)
+    assert bundle_names(data) == [EXPECTED["training"], EXPECTED["validation"]]
+
+
+@pytest.mark.parametrize("way", ["cases", "paths"])
+def test_a_begun_job_keeps_its_split_and_warns_of_published_lists(data, cohort, way):
+    (data / "split.json").unlink()
+    drawn = names_in(WAYS[way](data))
+    cohort.found.replace(cohort.fixed)
+    assert not list(cohort.read_fixed().notes())
+
+    publish_lists(data)
+    assert names_in(WAYS[way](data)) == drawn
+    found = Cohort.parse(cohort.found.read_bytes())
+    moved = [name for part in ("validation", "test") for name in LISTED[part] if name not in drawn[part]]
+    assert (found.changes.other_split, len(list(found.notes()))) == (len(moved), 1)
+
+    (data / "split.json").write_text("{")
+    assert names_in(WAYS[way](data)) == drawn
+
+
+def test_a_program_that_does_not_follow_an_unread_list_by_itself_is_stopped(data):
+    (data / "exclude.txt").write_text("scan105")
     with pytest.raises(RefusedError, match="is not read"):
         WAYS["paths"](data)
     others = [path for path in files(data) if path.stem != "scan105"]

@@ -1,0 +1,90 @@
+"""Interpret the words in the name of a list, in a key, in a heading or in a cell."""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION
+from fedward_imaging.datasets.splits.split_names import split_named, split_of_text
+from fedward_imaging.datasets.words import Words, folder_words
+
+NOT_TEST = "training or validation"
+"""The split of a list such as trainval.txt, which another list may divide further."""
+
+_SYNONYMS = {
+    **dict.fromkeys(("holdout", "heldout"), TEST),
+    **dict.fromkeys(("dev", "eval", "evaluation", "tune", "tuning"), VALIDATION),
+    "development": NOT_TEST,
+}
+_GLUED = re.compile(r"\b(train|val|test|holdout)(?=(val(id)?|test|list|ids|cases|patients|files|data|split)+\b)")
+_FILLER = re.compile(
+    r"(case|patient|subject|image|img|scan|volume|vol|file|filename|path|name|id|key|list|set|subset|data|dataset"
+    r"|label|split|fold|cohort|group)s?|internal|external|public|private|official|final|txt|csv|\w"
+)
+_EXAMINATION = re.compile(r"\b(blood|lab|pcr|stress|function|walk) test\b|\bretest\b|\b(reader|quality) eval")
+_METRIC = re.compile(
+    r"\b(dice|dsc|m?iou|jaccard|hausdorff|assd|nsd|auc|auroc|logits?|metrics?|predictions?|submission)\b"
+    r"|^(y |model |mean )?(preds?|predicted|probs?|proba|probability|loss|accuracy|hd)\b"
+)
+_OUTPUT = re.compile(r"(result|score|log|error|output)s?")
+
+
+@lru_cache(maxsize=4096)
+def _words(text: str) -> Words:
+    letters = re.sub(r"\d+", " ", " ".join(folder_words(text)))
+    return tuple(_GLUED.sub(r"\1 ", re.sub(r"\b(h[eo]ld) out\b", r"\1out", letters)).split())
+
+
+@lru_cache(maxsize=4096)
+def _split_of_word(word: str) -> str | None:
+    return split_named(word) or _SYNONYMS.get(word)
+
+
+@lru_cache(maxsize=4096)
+def split_of(text: str) -> str | None:
+    """Return the split that a text such as "test_ids" stands for; None if it names none, or test beside another."""
+    words = _words(text)
+    if _EXAMINATION.search(" ".join(words)):
+        return None
+    splits = set(filter(None, map(split_named, words))) or set(filter(None, map(_split_of_word, words)))
+    if splits == {TRAINING, VALIDATION}:
+        return NOT_TEST
+    return splits.pop() if len(splits) == 1 else None
+
+
+def split_of_cell(cell: str) -> str | None:
+    """Return the split that a cell stands for in a column of splits, where even "Tr" is clear."""
+    split = None if re.search(r"\.[A-Za-z]", cell) else split_of(cell) or split_of_text(cell)
+    return TRAINING if split == NOT_TEST else split
+
+
+def is_plain(text: str) -> bool:
+    """Return whether a text has only words for splits and lists, as "test_ids" has, unlike "test_notes"."""
+    return all(_split_of_word(word) or _FILLER.fullmatch(word) for word in _words(text))
+
+
+def plain_split_of(text: str) -> str | None:
+    """Return the split of a text that can mean nothing else."""
+    return split_of(text) if is_plain(text) else None
+
+
+def without_split(text: str) -> str:
+    """Return what the lists of one split have in common: fold1_train and fold1_test_ids both give "1"."""
+    return " ".join([*(word for word in _words(text) if not is_plain(word)), *re.findall(r"\d+", text)])
+
+
+def mentions_split(text: str) -> bool:
+    """Return whether a text is like "official split" or "train_test"."""
+    words = _words(text)
+    return bool({"split", "splits", "datasplit", "partition"} & {*words}) or {TRAINING, TEST} <= {*map(split_of, words)}
+
+
+def names_metric(text: str) -> bool:
+    """Return whether a heading or a name stands for a model's output or score, as "val_dice" does."""
+    return bool(_METRIC.search(" ".join(word for word in _words(text) if not _split_of_word(word))))
+
+
+def names_output(text: str) -> bool:
+    """Return whether the name of a file or a key is like "val_dice" or "test_results"."""
+    return names_metric(text) or any(map(_OUTPUT.fullmatch, _words(text)))

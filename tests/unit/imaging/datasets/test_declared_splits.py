@@ -1,0 +1,267 @@
+"""Whatever puts a data set's cases or patients under train, val or test is its split."""
+
+import gzip
+import json
+import os
+import pickle
+from collections import OrderedDict
+
+import numpy as np
+import openpyxl
+import pytest
+from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, noise, save, split_of
+from tests.unit.imaging.datasets.test_pairs import NUMBERS, lay_out
+
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.survey import survey
+from fedward_protocol.reasons import RefusedError
+
+NAMES = [f"c{number}" for number in NUMBERS]
+TRAIN, VAL, TEST = NAMES[:8], NAMES[8:10], NAMES[10:]
+LISTS = {"train": TRAIN, "val": VAL, "test": TEST}
+WORDS = {name: word for word, names in LISTS.items() for name in names}
+FOLDS = [{"train": sorted({*NAMES} - {*NAMES[at : at + 4]}), "val": NAMES[at : at + 4]} for at in (0, 4, 8)]
+
+LETTERS = {"training": "t", "validation": "V", "test": "X", "": "-", None: "."}
+"""A test writes the splits of its cases as one text, with these letters."""
+WHOLE = "ttttttttVVXX"
+TESTED = "..........XX"
+DRAWN = "............"
+
+
+def table(header, row):
+    return [*filter(None, [header]), *(row.format(name=name, n=name[1:], word=word) for name, word in WORDS.items())]
+
+
+def lists(path, row="{name}", header=()):
+    rows = {word: [row.format(name=name, n=name[1:]) for name in names] for word, names in LISTS.items()}
+    return {path.format(word): [*header, *own] for word, own in rows.items()}
+
+
+def put(root, files):
+    for name, content in files.items():
+        path = root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if isinstance(content, bytes):
+            path.write_bytes(content)
+        else:
+            path.write_text(json.dumps(content) if path.suffix == ".json" else "\n".join(content))
+
+
+def read(root, files, targets=None):
+    """Add files to a data set, and return the splits of its cases and the number of warnings about them."""
+    put(root, files)
+    dataset = open_dataset(root, Selection.for_check(targets=targets))
+    assert not list(dataset.unread_declarations())
+    warnings = [each for each in dataset.folder.notices if each.code == "SplitNotApplied"]
+    assert not any("Meier" in each.message + each.remedy for each in warnings)
+    return "".join(LETTERS[each.split] for each in dataset.declared()), len(warnings)
+
+
+def first_name(value):
+    return next(iter(value)) if isinstance(value, dict) else None
+
+
+@pytest.fixture
+def root(tmp_path):
+    return lay_out(tmp_path, "images/c{n}.png", "masks/c{n}.png")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        lists("ImageSets/{}.txt") | {"ImageSets/trainval.txt": TRAIN + VAL},
+        lists("Meier_{}_list.txt", "D:\\old\\{name}.npy.h5 1"),
+        lists("lists/{}/ids.lst", "JPEG/{name}.jpg Drawn/{name}.png"),
+        lists("{}_v9A.txt", "7 {name}.png positive north"),
+        lists("{}.csv", "0,{name},21", [",image,age"]),
+        lists("{}_patients.txt", "{n}"),
+        {"split.json": LISTS | {"test": [*TEST, "c99"], "seed": 12}},
+        {"Split.json.txt": [json.dumps(LISTS)]},
+        lists("{}_vol.txt", "case00{n}"),
+        {"wide.csv": [",".join([word, *names]) for word, names in LISTS.items()]},
+        {"wide.txt": [" ".join([f"{word}:", *names]) for word, names in LISTS.items()]},
+        {"padded.csv": table("case,split", "{name},{word}\0")},
+        {"by_case.json": WORDS},
+        {"records.json": {"cases": {name: {"age": 12, "subset": word} for name, word in WORDS.items()}}},
+        {"data.json": {word: [{"image": [f"/x/{name}_0000.nii"]} for name in names] for word, names in LISTS.items()}},
+        {
+            f"coco_{word}.json": {
+                "images": [{"id": 10, "file_name": f"{name}.png"} for name in names],
+                "annotations": [{"id": 11}],
+            }
+            for word, names in LISTS.items()
+        },
+        {"site-1.json": {"train": TRAIN[:4], "val": VAL}, "site-2.json": {"train": TRAIN[4:], "test": TEST}},
+        {"rows.jsonl": table("", '{{"file": "{name}.png", "split": "{word}"}}')},
+        {"broken.jsonc": ["// a comment", json.dumps(LISTS)]},
+        {"lists.yaml": ["val: [c18, c19]", "test:", "  - c20", "  - c21", "sizes: [10, 11]"]},
+        {"sections.txt": ["[Training]", *TRAIN, "# Validation (2)", *VAL, "Hold-out", *TEST]},
+        {"columns.tsv": ["val\ttest", "c18\tc20", "c19\tc21"]},
+        {"headless.csv": table("", "{word},{name}.png,1")},
+        {"spaced.txt": table("", "{name} {word}")},
+        {"numbers.csv": table("Patient ID;Manufacturer;Split", "{n};10;{word}")},
+        {"train_test_split": table("image,fold,fold2", "{name},{word},{word}_0")},
+        {"packed.csv.gz": gzip.compress("\n".join(table("dicom_id,split", "{name},{word}")).encode())},
+        {"labels.csv": table("case,Gleason score,cohort", "{name},7,{word}")},
+    ],
+    ids=first_name,
+)
+def test_a_split_is_followed_in_any_form(root, files):
+    assert read(root, files) == (WHOLE, 0)
+
+
+def test_sheets_may_be_named_after_the_splits(root):
+    workbook = openpyxl.Workbook()
+    for word, names in LISTS.items():
+        sheet = workbook.create_sheet(word)
+        for name in ("Case", *names):
+            sheet.append([name])
+    workbook.save(root / "cohort.xlsx")
+    assert read(root, {}) == (WHOLE, 0)
+
+
+@pytest.mark.parametrize(
+    ("files", "splits", "warnings"),
+    [
+        ({"train_val_list.txt": TRAIN + VAL, "test_list.txt": TEST}, TESTED, 0),
+        ({"dev.txt": TRAIN + VAL, "test.txt": TEST}, TESTED, 0),
+        ({"flags.csv": ["case,is_test", *(f"{name},{name in TEST}" for name in NAMES)]}, TESTED, 0),
+        ({"split.json": {"training": TRAIN, "validation": [], "test": TEST}}, "........--XX", 0),
+        ({"split.json": {"training": NAMES, "validation": []}}, "tttttttttttt", 0),
+        ({"split.json": {"training": [], "validation": VAL}}, "--------VV--", 0),
+        ({"split.json": [NAMES]}, DRAWN, 1),
+        ({"train.txt": TRAIN}, "........----", 0),
+        ({"val.txt": VAL}, "ttttttttVVtt", 0),
+        ({"test.txt": [*TEST, "cl9"]}, TESTED, 1),
+        ({"a.csv": ["case,split", "c10,train", "c11,external", "c12,", "c13,test"]}, ".-.X........", 0),
+        ({"Meier.json": LISTS, "old/test.txt": ["c10"]}, "XtttttttVVXX", 1),
+        ({"split.json": LISTS, "old/test.txt": ["c10"]}, WHOLE, 1),
+        ({"split.json": LISTS | {"train": NAMES}}, WHOLE, 1),
+        ({"a.json": LISTS, "dataset.json": {"patients": {"c10": "P", "c18": "P"}}}, "-tttttttVVXX", 0),
+        ({"cv.json": [{"train": each["train"], "test": each["val"]} for each in FOLDS]}, "XXXX........", 1),
+        ({"Meier.json": {"train": ["P1", "P2"], "test": ["P3"]}}, DRAWN, 1),
+        ({"positions.json": {"train": list(range(10)), "test": [10, 11]}}, DRAWN, 1),
+        ({"test.txt": NAMES}, DRAWN, 1),
+        ({"Meier split.pdf": b"%PDF"}, DRAWN, 1),
+        ({"README.txt": ["train/", "  c10.png", "test/", "  c11.png"]}, DRAWN, 1),
+        ({"val.csv": ["image,MEL,NV", "c11,0.3,0.7"]}, DRAWN, 1),
+        ({"train_indexes.csv": ["indexes", "0", "12"], "test_indexes.csv": ["indexes", "10"]}, DRAWN, 1),
+        ({"dataset.json": {"labels": {"test": [10, 255]}}}, DRAWN, 0),
+        ({"test_notes.txt": ["c10 looks odd"]}, DRAWN, 1),
+        ({"cases.csv": table("case,split,dice", "{name},{word},0.8")}, DRAWN, 1),
+    ],
+    ids=first_name,
+)
+def test_partial_conflicting_and_doubtful_splits(root, files, splits, warnings):
+    assert read(root, files) == (splits, warnings)
+
+
+def test_stray_files_change_nothing(root):
+    strays = {
+        "results/val_dice.csv": ["case,dice", "c10,0.8"],
+        "results/test.csv": ["image,y_true,y_pred", "c10,1,0"],
+        "results/val.txt": ["c10 0.81", "c11 0.75"],
+        "results/summary.json": {"test": {"c10": {"Dice": 0.8}}, "val": {"c11": 0.7}},
+        "history.csv": ["epoch,train,val", "10,0.5,0.6", "11,0.4,0.5"],
+        "curves.json": {"train": [0.5, 0.4], "val": [0.6, 0.5]},
+        "counts.json": {"train": 10, "val": 11, "test": "12"},
+        "config.yaml": ["train: images", "val: images", "test:", "  epochs: 12"],
+        "README.txt": ["train: 20 images", "test: 12 images"],
+        "quality.csv": ["case,status,visit,test", "c10,valid,test,1", "c11,invalid,retest,0"],
+        "train_failed.txt": ["c10", "c11"],
+        "test.txt": ["hello"],
+        "excluded.txt": ["c77"],
+        "dataset - Copy.json": {"labels": {"spot": 1}},
+        "empty.csv": [",,"],
+    }
+    assert read(root, strays) == (DRAWN, 0)
+
+
+def pickled_folds(protocol):
+    return pickle.dumps([OrderedDict({key: np.array(own) for key, own in each.items()}) for each in FOLDS], protocol)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"splits_final.json": FOLDS},
+        *({"splits_final.pkl": pickled_folds(protocol)} for protocol in (2, 4, 5)),
+        {f"tn3k-trainval-fold{at}.json": each for at, each in enumerate(FOLDS)},
+        {f"fold_{at}/{word}.txt": names for at, each in enumerate(FOLDS) for word, names in each.items()},
+        {"cv.csv": ["case,kFold", *(f"{name},{at // 4}" for at, name in enumerate(NAMES))]},
+    ],
+    ids=first_name,
+)
+def test_folds_decide_once_one_is_chosen(root, files):
+    assert read(root, files) == (DRAWN, 1)
+    assert read(root, {"dataset.json": {"validationFold": 1}}) == ("ttttVVVVtttt", 0)
+
+
+def test_a_pickle_runs_nothing(root):
+    class Call:
+        def __reduce__(self):
+            return os.mkdir, (str(root / "ran"),)
+
+    assert read(root, {"splits.pkl": pickle.dumps({"test": [Call()]})}) == (DRAWN, 1)
+    assert not (root / "ran").exists()
+
+
+def test_the_check_names_the_source_and_one_line_overrides_it(tmp_path):
+    for folder, numbers in (("train", NUMBERS[:10]), ("test", NUMBERS[10:])):
+        lay_out(tmp_path, folder + "/images/c{n}.png", folder + "/masks/c{n}.png", numbers)
+    assert read(tmp_path, {"a.json": {"val": [*VAL, "c99"], "train": TRAIN}}) == (WHOLE, 0)
+    assert survey(tmp_path).account.sources["split"] == "from a.json, the folders (listed, but not in the folder: 1)"
+    put(tmp_path, {"val.txt": ["c10"]})
+    for choice, splits in {"a.json": WHOLE, "val.txt": "VtttttttttXX", "folders": TESTED, "none": DRAWN}.items():
+        assert read(tmp_path, {"dataset.json": {"splitFrom": choice}}) == (splits, 0)
+    declare(tmp_path, splitFrom="b.json")
+    with pytest.raises(RefusedError, match="splitFrom"):
+        survey(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("name", "listed"),
+    [("IXI{p:03}-Guys-{n}", "10"), ("Study20_{p:03}_{n}", "10"), ("patient{p:04}_view{n}", "Patient 10")],
+)
+def test_a_list_may_name_patients_by_the_start_or_the_number_of_their_cases(tmp_path, name, listed):
+    lay_out(tmp_path, f"images/{name}.png", f"masks/{name}.png")
+    assert read(tmp_path, {"test.txt": [listed]}) == (TESTED, 0)
+
+
+def test_a_name_means_the_scan_in_the_folder_of_its_split(tmp_path):
+    lay_out(tmp_path, "test/images/{n}.png|train/images/{n}.png", "test/masks/{n}.png|train/masks/{n}.png", range(3, 6))
+    assert read(tmp_path, {"a.json": {"train": [3, 4], "val": [5], "test": [3, 4, 5]}}) == ("XXXttV", 0)
+
+
+@pytest.mark.parametrize("tested", ["new", "case0"])
+def test_the_labelled_test_and_validation_folders_of_nnunet_are_used(tmp_path, tested):
+    nnunet(tmp_path, ["case0", "case1"])
+    for ending, name in (("Val", "tuned"), ("Ts", tested)):
+        save(tmp_path / f"images{ending}/{name}_0000.nii.gz", noise(ending))
+        save(tmp_path / f"labels{ending}/{name}.nii.gz", boxes(1, 2))
+    save(tmp_path / "imagesTs/unlabelled_0000.nii.gz", noise("unlabelled"))
+    split = split_of(tmp_path, test_fraction=0.2)
+    assert (split.training, split.validation, split.skipped) == (["case0", "case1"], ["tuned"], 0)
+    assert split.test == ["new" if tested == "new" else "imagesTs_case0"]
+
+
+def test_a_missing_mask_does_not_change_the_task(root):
+    put(root, {"labels.csv": ["image,sex", *(f"{name},{'FM'[at % 2]}" for at, name in enumerate(NAMES))]})
+    (root / "masks/c10.png").unlink()
+    assert [(each.code, each.cases) for each in survey(root, any_task=True).problems] == [("LabelMissing", ("c10",))]
+
+
+@pytest.mark.parametrize(
+    ("header", "row"),
+    [
+        ("record_id,repeat,finding", "{n},,{word}\n{n},1,\n{n},2,"),
+        ("finding,image", "{word},/data/upload/1/a1b2c3{n}-{n}.png"),
+    ],
+    ids=["REDCap", "Label Studio"],
+)
+def test_the_exports_of_other_tools_name_the_scans(tmp_path, header, row):
+    put(lay_out(tmp_path, "images/{n}.png", ""), {"export.csv": table(header, row.replace("{word}", "is{word}"))})
+    cases = open_dataset(tmp_path, Selection.for_check(targets={"finding": ()})).folder.cases
+    assert [case.classes["finding"] for case in cases] == [f"is{word}" for word in WORDS.values()]
