@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from fedward_operator import reasons
-from fedward_operator.conditions import show_time
+from fedward_operator.conditions import read_time, show_time
 from fedward_operator.pods import JobView, PodView, Problem, replacement_in_s
 
 _MOST_IN_A_DAY = 20
@@ -42,7 +42,7 @@ def plan_replacement(
     in_s = replacement_in_s(job, pods, backoff_limit, now)
     if in_s is None:
         return None
-    created = job.created or show_time(now)
+    created = show_time(read_time(job.created) or now)
     since = show_time(now - timedelta(days=1))
     earlier = [each for each in history if each >= since and each != created]
     if len(earlier) >= _MOST_IN_A_DAY:
