@@ -58,7 +58,7 @@ def measure_mean(runs: Iterable[Iterable[tuple[Patient, float]]], limits: tuple[
     by_run = [_mean_by_patient(run) for run in cases]
     by_patient = _mean_over_runs(by_run)
     estimate = mean_interval(summarise(by_patient.values()), limits)
-    is_share = limits == (0, 1) and max(by_patient.values()) <= 1  # a program may report per cent
+    is_share = limits == (0.0, 1.0) and max(by_patient.values()) <= 1  # a program may report per cent
     return Measured([fmean(run.values()) for run in by_run], by_patient, estimate, is_share)
 
 
