@@ -58,6 +58,14 @@ class _Patients:
     training: list[Patient]
     validation: list[Patient]
 
+    def members(self, lots: Mapping[Patient, Patient]) -> _Patients:
+        """Return all patients who share the lot of one of these."""
+        training, validation = set(self.training), set(self.validation)
+        return _Patients(
+            [patient for patient, lot in lots.items() if lot in training],
+            [patient for patient, lot in lots.items() if lot in validation],
+        )
+
 
 def distribute(
     cases: Sequence[Case],
@@ -67,23 +75,26 @@ def distribute(
     seed: int = 0,
     column: Column | None = None,
     skew: float | None = None,
+    drawn_with: Mapping[str, str] | None = None,
 ) -> dict[str, list[Case]]:
     """Return the cases of each site, and then those of the test set if there is one. No patient is divided.
 
     Without a `column`, the sites get their `shares` at random. With one, they differ in it by `skew`, or else each of
-    its values is a site.
+    its values is a site. A patient in `drawn_with` shares the lot of the patient named there.
 
     Raises:
         InputError: The patients are too few, or the column does not give each one site.
     """
-    patients = _beside_test(cases, test, seed)
-    untested = [case for case in cases if case.side != TEST]
+    lots = {case.patient: (drawn_with or {}).get(case.patient or "", case.patient) for case in cases}
+    joined = [replace(case, patient=lots[case.patient]) for case in cases]
+    patients = _beside_test(joined, test, seed)
     if column is None:
-        places = _at_random(patients, shares)
+        places = _of_members(_at_random(patients, shares), lots)
     elif skew is None:
-        places = _by_value(patients, untested, column)
+        # The column declares each patient's site, so only the test set is drawn.
+        places = _by_value(patients.members(lots), _untested(cases), column)
     else:
-        places = _with_skew(patients, untested, column, shares, skew, seed)
+        places = _of_members(_with_skew(patients, _untested(joined), column, shares, skew, seed), lots)
     groups: dict[str, list[Case]] = {name: [] for name in places.values()}
     for case in cases:
         if case.patient in places:
@@ -91,6 +102,15 @@ def distribute(
         else:
             groups.setdefault(TEST, []).append(replace(case, side=None))
     return groups
+
+
+def _untested(cases: Sequence[Case]) -> list[Case]:
+    return [case for case in cases if case.side != TEST]
+
+
+def _of_members(places: Places, lots: Mapping[Patient, Patient]) -> Places:
+    """Add the patients who share the lot of one who has a site."""
+    return places | {patient: places[lot] for patient, lot in lots.items() if lot in places}
 
 
 def _beside_test(cases: Sequence[Case], test: float, seed: int) -> _Patients:

@@ -145,7 +145,7 @@ def split_dataset(
         raise InputError(f"{source}: {explain(refused)}") from None
     if classes and not folder.targets:
         cases = classes.add_to(cases)
-    groups = distribute(cases, shares, test=test, seed=seed, column=column, skew=skew)
+    groups = distribute(cases, shares, test=test, seed=seed, column=column, skew=skew, drawn_with=checked.drawn_with)
     are_targets_certain = bool(targets or folder.declared_targets) or len(own_targets) == 1
     shown = {name: _target_column(folder, name) for name in own_targets if are_targets_certain}
     shown |= {column.name: column} if column else {}

@@ -334,6 +334,7 @@ class Checked(Generic[T]):
         label_digest: a hash that is equal for cases with the same labels.
         copy_of: the case with the same images and labels that is used instead.
         is_flat: whether the scan is a 2D image.
+        signature: the thumbnail by which near copies are found. It must not leave the site.
     """
 
     case: Case
@@ -346,6 +347,7 @@ class Checked(Generic[T]):
     copy_of: str | None = None
     is_flat: bool = False
     strays: Strays = field(default_factory=Strays)
+    signature: bytes = field(default=b"", repr=False)
 
     @property
     def is_usable(self) -> bool:

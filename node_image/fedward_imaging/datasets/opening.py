@@ -10,8 +10,8 @@ Checks, inspections, the built-in tasks and researchers' programs all come this 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import compress
 from pathlib import Path
@@ -24,13 +24,14 @@ from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.excluded_copies import Originals
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
+from fedward_imaging.datasets.near_copies.cases import NearCopies
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.declared import with_fault_as_notice
 from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
 from fedward_imaging.datasets.splits.notices import notices_of
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases
 from fedward_imaging.datasets.splits.set_aside import set_aside
-from fedward_imaging.datasets.splits.split import declared_splits, split_cases
+from fedward_imaging.datasets.splits.split import declared_splits, shared_lots, split_cases
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_imaging.datasets.unread.search import Unread, find_unread, misnamed_description
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
@@ -268,8 +269,7 @@ class Dataset:
         if any(map(self.copies, Exclusion)):
             pairs = zip(checked, self._wanted(), strict=True)
             checked = [each if is_wanted else Checked(each.case, problem=_NOT_READ) for each, is_wanted in pairs]
-        placed = zip(checked, self._placed(checked), strict=True)
-        return CheckedDataset(self, [PlacedCase(each, patient, split) for each, (patient, split) in placed])
+        return self._placed(checked)
 
     def check_channels(self) -> None:
         """Raise RefusedError (MODALITY_MISSING) if the data set lacks a channel that is read."""
@@ -288,14 +288,18 @@ class Dataset:
         """Return the warnings about the files, the patients and the split, once the cases have been checked."""
         return notices_of(self.folder, checked, self.selection.data)
 
-    def _placed(self, checked: Sequence[Checked[Any]]) -> list[tuple[str, str]]:
-        """Return the final patient and split of each checked case."""
+    def _placed(self, checked: Sequence[Checked[T]]) -> CheckedDataset[T]:
+        """Give each checked case its final patient and split."""
         data = self.selection.data
+        patients = case_patients(self.folder, data, checked)
+        near_copies = NearCopies.among(checked, patients)
+        groups = near_copies.groups() if self.selection.joins_near_copies else []
+        drawn_with = shared_lots(self.folder, data, patients, groups)
         if self.selection.is_external:
             splits = [TEST if each.is_usable else "" for each in checked]
         else:
-            splits = split_cases(self.folder, checked, data, self.selection.seed)
-        return list(zip(case_patients(self.folder, data, checked), splits, strict=True))
+            splits = split_cases(self.folder, checked, data, self.selection.seed, drawn_with)
+        return CheckedDataset(self, list(map(PlacedCase, checked, patients, splits)), near_copies, drawn_with)
 
     def _test_scans(self) -> list[tuple[Case, str]]:
         """Return the test scans that dataset.json lists and that are not in `folder.cases`, each with its patient."""
@@ -356,10 +360,14 @@ class CheckedDataset(Generic[T]):
 
     Attributes:
         cases: One for each case of the folder. An excluded case counts as unusable.
+        drawn_with: For each patient who stays with near copies in a drawn split, the name that stands for their group.
+            They remain different patients for opt-outs, counts and privacy.
     """
 
     dataset: Dataset
     cases: Sequence[PlacedCase[T]]
+    near_copies: NearCopies = field(default_factory=NearCopies)
+    drawn_with: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def read(self) -> list[Checked[T]]:
@@ -385,7 +393,7 @@ class CheckedDataset(Generic[T]):
             "cases are copies of cases that are set aside, and are left out too",
             'Remove the copies. To use such a case once, take it out of "setAside".',
         )
-        return [*dataset.notices_about([each.checked for each in self.cases]), *copies]
+        return [*dataset.notices_about([each.checked for each in self.cases]), *copies, *self.near_copies.notices()]
 
     def counts(self) -> Inspection:
         """Return how many cases were read, are labelled and are usable, and how often each problem occurs.

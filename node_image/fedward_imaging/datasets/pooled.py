@@ -12,9 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import TEST, Checked, Folder, Notice, Origin, notice_about
+from fedward_imaging.datasets.cases import TEST, Checked, Folder, Notice, Origin, T, notice_about
 from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, find_folder
+from fedward_imaging.datasets.near_copies.cases import NearCopies
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset, DeclaredCase, Exclusion, PlacedCase, find_folder
 from fedward_imaging.datasets.pooled_folder import common_channels, pooled_folder
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.members import candidate_of
@@ -139,14 +140,15 @@ class PooledDataset(Dataset):
         )
         return [*notices, *repeated]
 
-    def _placed(self, checked: Sequence[Checked[Any]]) -> list[tuple[str, str]]:
+    def _placed(self, checked: Sequence[Checked[T]]) -> CheckedDataset[T]:
         def split_of(origin: Origin) -> str:
             if self.selection.is_external:
                 return TEST
             return origin.split if origin.split != TEST or self.selection.data.test_fraction else ""
 
         pairs = zip(self._origins, checked, strict=True)
-        return [(origin.patient, split_of(origin) if each.is_usable else "") for origin, each in pairs]
+        cases = [PlacedCase(each, origin.patient, split_of(origin) if each.is_usable else "") for origin, each in pairs]
+        return CheckedDataset(self, cases, NearCopies.among(checked, [each.patient for each in cases]))
 
     def _by_site(self, checked: Sequence[Checked[Any]]) -> dict[str, list[Checked[Any]]]:
         by_site = defaultdict(list)

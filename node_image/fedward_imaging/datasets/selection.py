@@ -11,7 +11,7 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.classes import Wanted
-from fedward_protocol.plan import Data, Plan
+from fedward_protocol.plan import Data, Evaluation, Plan, Training
 from fedward_protocol.tasks import BuiltInTask
 
 
@@ -31,6 +31,8 @@ class Selection:
             The job chooses the classes and the split, so a number without such cases would show a diagnosis.
         counts_empty_targets: The same holds for a row whose target is empty. A private job needs this, because a
             column such as a tumour's grade is filled for one diagnosis only.
+        joins_near_copies: A drawn split keeps near copies together. A private job must not: one patient's scan would
+            decide whether others train or are scored, and the noise covers only that patient's own contribution.
     """
 
     data: Data = field(default_factory=lambda: Data(dataset="checked"))
@@ -42,6 +44,7 @@ class Selection:
     is_external: bool = False
     counts_other_classes: bool = False
     counts_empty_targets: bool = False
+    joins_near_copies: bool = True
 
     @classmethod
     def for_job(cls, plan: Plan, *, is_external: bool = False) -> Selection:
@@ -50,7 +53,7 @@ class Selection:
         Raises:
             RefusedError: MODALITY_MISSING if the plan names a channel twice.
         """
-        is_private = plan.training.differential_privacy is not None or plan.evaluation.noise is not None
+        is_private = has_patient_privacy(plan.training, plan.evaluation)
         return cls(
             data=plan.data,
             seed=plan.split_seed,
@@ -61,6 +64,7 @@ class Selection:
             is_external=is_external,
             counts_other_classes=True,
             counts_empty_targets=is_private,
+            joins_near_copies=not is_private,
         )
 
     @classmethod
@@ -73,6 +77,11 @@ class Selection:
         if data.format == "auto":
             data = data.model_copy(update={"format": layout})
         return cls(data, targets=targets, may_lack_channels=True)
+
+
+def has_patient_privacy(training: Training, evaluation: Evaluation) -> bool:
+    """Return whether a job's training or its scores have differential privacy for each patient."""
+    return training.differential_privacy is not None or evaluation.noise is not None
 
 
 def check_patient_pattern(data: Data) -> None:

@@ -5,6 +5,7 @@ MONAI's data sets would read every case a second time.
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import importlib.metadata
 import logging
@@ -199,6 +200,7 @@ def _facts(checked: Checked[Any]) -> dict[str, Any]:
         "label": checked.label_digest,
         "isFlat": checked.is_flat,
         "strays": checked.strays,
+        "signature": base64.b64encode(checked.signature).decode(),
     }
 
 
@@ -212,4 +214,5 @@ def _recalled(case: Case, facts: dict[str, Any], kept: T) -> Checked[T]:
         label_digest=facts["label"],
         is_flat=facts["isFlat"],
         strays=Strays(*facts["strays"]),
+        signature=base64.b64decode(facts["signature"]),
     )

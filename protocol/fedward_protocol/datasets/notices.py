@@ -89,6 +89,8 @@ class NoticeCode(StrEnum):
     """The pattern or map of patients does not cover every case."""
     CASES_REPEATED = "CasesRepeated"
     """Cases are listed or stored more than once, and count once."""
+    NEAR_COPIES = "NearCopies"
+    """Cases that count as different patients have nearly the same scan."""
     CASES_LEFT_OUT = "CasesLeftOut"
     """Cases are in neither the training nor the validation list."""
     SET_ASIDE_UNKNOWN = "SetAsideUnknown"

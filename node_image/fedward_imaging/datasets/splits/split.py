@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
+from itertools import pairwise, product
 from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder
-from fedward_imaging.datasets.splits.patients import case_patients, group_cases
+from fedward_imaging.datasets.near_copies.search import groups_of
+from fedward_imaging.datasets.splits.patients import case_patients, group_cases, has_declared_patient
 from fedward_imaging.datasets.splits.split_files import follow_split_json
 from fedward_protocol.datasets.patient_split import reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.plan import Data
@@ -59,11 +62,15 @@ def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str
     return [str(entry.split.value) for entry in placed]
 
 
-def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int) -> list[str]:
+def split_cases(
+    folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int, drawn_with: Mapping[str, str] | None = None
+) -> list[str]:
     """Return the split of each checked case: "training", "validation", "test", or "" if it is unusable or a duplicate.
 
     Patients are assigned as in `divide`, and there are test cases only with `data.testFraction`. Unusable cases take
     part in the assignment, so a damaged file moves another patient only if a split would otherwise be empty.
+
+    A patient in `drawn_with` shares the lot of the patient named there, unless that leaves a split empty.
     """
     entries = _with_test_patients(folder, data)
     # Reading may have joined patients, whose cases have the same images.
@@ -72,6 +79,38 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
         for entry, patient, each in zip(entries, case_patients(folder, data, checked), checked, strict=True)
     ]
     seed = seed_of_split(seed, data.split_seed)
+    apart = _draw(entries, checked, data, seed)
+    if not drawn_with:
+        return apart
+    joined = [replace(entry, patient=drawn_with.get(entry.patient, entry.patient)) for entry in entries]
+    together = _draw(joined, checked, data, seed)
+    return together if set(together) >= set(apart) else apart
+
+
+def shared_lots(folder: Folder, data: Data, patients: Sequence[str], groups: Sequence[set[int]]) -> dict[str, str]:
+    """Return the patients whose split is drawn together, each with the one whose name stands for all of them.
+
+    Nothing that the data set declares changes: patients are drawn together only if their declared split is the same,
+    and never if all of them are declared.
+
+    Args:
+        patients: the patient of each case.
+        groups: the positions of cases that are near copies of each other.
+    """
+    if not groups:
+        return {}
+    declared = defaultdict(set)
+    for patient, split in zip(patients, declared_splits(folder, data), strict=True):
+        declared[patient].add(split)
+    links = []
+    for group, split in product(groups, (None, TRAINING, VALIDATION)):
+        members = [each for each in group if declared[patients[each]] == {split}]
+        if not all(has_declared_patient(folder.cases[each], folder, data) for each in members):
+            links += list(pairwise(patients[each] for each in members))
+    return {patient: min(group) for group in groups_of(links) for patient in group}
+
+
+def _draw(entries: Sequence[_Entry], checked: Sequence[Checked[Any]], data: Data, seed: int) -> list[str]:
     placed = _hold_out(entries, data.withheld_from_test, seed)
     if data.test_fraction:
         placed = _reserve_test(placed, data.test_fraction, seed)

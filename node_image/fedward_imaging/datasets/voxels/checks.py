@@ -15,6 +15,7 @@ from fedward.preparation import Preparation
 from fedward_autoconfig.footprint import checking_bytes
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Strays, T
 from fedward_imaging.datasets.discovery.brats import RELEASES
+from fedward_imaging.datasets.near_copies.signatures import signature_of
 from fedward_imaging.datasets.voxels.label_maps import read_label_map
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, read_images, size_of, with_images
 from fedward_imaging.memory import Budget, memory_budget
@@ -116,6 +117,7 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
             del label_map
             label_digest = _digest([scan.labels])
         image_digest = _digest(scan.image)
+        signature = signature_of(scan.image)
         is_flat = scan.labels.shape[2] == 1
         return Checked(
             case,
@@ -127,6 +129,7 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
             label_digest,
             is_flat=is_flat,
             strays=strays,
+            signature=signature,
         )
     except RefusedError as problem:
         # A new error, because the traceback of this one holds the case's voxels.

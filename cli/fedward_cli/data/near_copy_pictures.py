@@ -1,0 +1,58 @@
+"""Draw near copies side by side, for the page of `data check --html`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.near_copies.cases import SiteCase
+from fedward_imaging.datasets.voxels.scans import read_images
+from fedward_imaging.outlines import as_pixels, data_url, draw, views_of
+from fedward_imaging.survey.slices import EDGE
+from fedward_protocol.datasets.classes import class_name
+
+_MOST_DRAWN = 60
+"""Further pairs are only named, because each picture is read again and enlarges the page."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShownPair:
+    """Two near copies, with a caption for each and, if they are drawn, the address of each picture."""
+
+    captions: list[str]
+    pictures: list[str]
+    has_other_classes: bool
+
+
+def shown_pairs(pairs: Sequence[tuple[SiteCase, SiteCase]], names: Mapping[str, str]) -> list[ShownPair]:
+    """Return the pairs for the page, first those whose classes disagree. `names` has each site's short name."""
+
+    def caption(each: SiteCase) -> str:
+        name = f"{names[each.site]}/{each.case.name}" if len(names) > 1 else each.case.name
+        classes = (f"{target}: {value}" for target, value in each.case.classes.items())
+        return " · ".join(filter(None, [name, each.case.side, *classes]))
+
+    shown = []
+    for position, pair in enumerate(sorted(pairs, key=_has_other_classes, reverse=True)):
+        pictures = [_picture(each.case) for each in pair] if position < _MOST_DRAWN else []
+        shown.append(ShownPair(list(map(caption, pair)), pictures, _has_other_classes(pair)))
+    return shown
+
+
+def _has_other_classes(pair: tuple[SiteCase, SiteCase]) -> bool:
+    first, second = ({class_name(key): class_name(value) for key, value in each.case.classes.items()} for each in pair)
+    return any(first[target] != second[target] for target in first.keys() & second.keys())
+
+
+def _picture(case: Case) -> str:
+    """Draw a picture, or the middle slice of a volume. The labels do not choose it, because the copy's may differ."""
+    channels = list(case.images)
+    scan = read_images(case, channels)
+    depth = scan.image.shape[3]
+    view = next(iter(views_of(channels).values()))
+    pixels = as_pixels(scan.image[..., depth // 2][np.atleast_1d(view)])
+    spacing = np.linalg.norm(scan.affine[:3, :2], axis=0).tolist()
+    return data_url(draw(pixels, [], spacing, is_2d=depth == 1, edge=EDGE))

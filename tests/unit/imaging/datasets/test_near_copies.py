@@ -1,0 +1,135 @@
+"""Near copies are found, and stay in one split where neither declarations nor privacy forbid that."""
+
+import json
+
+import numpy as np
+import pytest
+from PIL import Image, ImageDraw, ImageOps
+from tests.unit.imaging.datasets.repeated_scans import (
+    brighter,
+    compressed,
+    divided,
+    picture_of,
+    strangers,
+    twins,
+    write_pictures,
+)
+
+from fedward_imaging.datasets.job_cases import cases_of_job
+from fedward_imaging.datasets.near_copies.search import find_near_copies, groups_of
+from fedward_imaging.datasets.near_copies.signatures import signature_of
+from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
+from fedward_protocol.plan import Data
+
+DATA = Data(dataset="scans", validation_fraction=0.25, test_fraction=0.25)
+
+
+def as_scan(picture):
+    return np.asarray(picture, np.float32).T[None, :, :, None]
+
+
+def groups_among(scans):
+    signatures = [signature_of(each) for each in scans]
+    pairs = find_near_copies(signatures, [str(number) for number in range(len(signatures))])
+    return groups_of((pair.first, pair.second) for pair in pairs)
+
+
+def lettered(picture):
+    picture = picture.copy()
+    ImageDraw.Draw(picture).text((10, 50), "+ LEFT BREAST +", 255)
+    return picture
+
+
+def checked(root, **settings):
+    dataset = open_dataset(root, Selection(DATA, **settings))
+    return dataset.check(scan_reader(dataset.channels, lambda case, _: case.name))
+
+
+def splits_of(found):
+    return {each.case.name: each.split for each in found.used}
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        brighter,
+        compressed,
+        lettered,
+        ImageOps.mirror,
+        pytest.param(lambda picture: picture.resize((300, 200)), id="resized"),
+        pytest.param(lambda picture: picture.crop((12, 3, 124, 116)), id="cropped"),
+        pytest.param(lambda picture: picture.rotate(4, Image.Resampling.BICUBIC), id="tilted"),
+        pytest.param(lambda picture: ImageOps.expand(picture, (40, 0)), id="padded"),
+    ],
+)
+def test_a_changed_picture_is_paired_with_its_original_only(change):
+    pictures = [*map(picture_of, range(8)), change(picture_of(3))]
+    assert groups_among(map(as_scan, pictures)) == [{3, 8}]
+
+
+def test_a_volume_is_found_with_other_units_and_another_order_of_channels():
+    volumes = list(np.random.default_rng(0).random((5, 2, 40, 40, 10), np.float32))
+    assert groups_among([*volumes, 1000 * volumes[1][::-1] - 300, as_scan(picture_of(0))]) == [{1, 5}]
+
+
+def test_a_grid_that_is_printed_on_all_pictures_joins_no_patients():
+    grid = 60 * (np.indices((1, 128, 128, 1))[1] % 6 < 2).astype(np.float32)
+    assert groups_among(as_scan(picture_of(number)) + grid for number in range(8)) == []
+
+
+def test_blank_scans_and_plain_shapes_are_no_near_copies():
+    square = np.zeros((1, 64, 64, 1), np.float32)
+    square[:, 10:40, 20:50] = 1
+    square[:, 20:30, 30:40] = 2
+    assert groups_among([0 * square, 0 * square + 1, square, 2 * square, as_scan(picture_of(0))]) == []
+
+
+def test_a_drawn_split_keeps_near_copies_together_as_different_patients(tmp_path):
+    found = checked(write_pictures(tmp_path, twins()))
+    assert divided(splits_of(found)) == []
+    assert sorted(splits_of(found).values()) == ["test"] * 4 + ["training"] * 8 + ["validation"] * 4
+    assert len({each.patient for each in found.used}) == 16
+    assert [each.count for each in found.notices() if each.code == "NearCopies"] == [16]
+
+
+def test_declared_patients_keep_the_split_of_their_names(tmp_path):
+    found = checked(write_pictures(tmp_path / "twins", twins(), oneCasePerPatient=True))
+    assert splits_of(found) == splits_of(checked(write_pictures(tmp_path / "strangers", strangers())))
+    assert divided(splits_of(found))
+    assert len(found.near_copies.pairs) == 8
+
+
+def test_the_scans_of_one_declared_patient_give_no_warning(tmp_path):
+    found = checked(write_pictures(tmp_path, twins(), patientPattern=r"(\d+)"))
+    assert "NearCopies" not in {each.code for each in found.notices()}
+
+
+def test_a_declared_split_stays(tmp_path):
+    split = {"training": ["a0", "a1", "a2", "a3", "b3"], "validation": ["b0", "b1"], "test": ["b2"]}
+    (write_pictures(tmp_path, twins(4)) / "split.json").write_text(json.dumps(split))
+    assert splits_of(checked(tmp_path)) == {name: part for part, names in split.items() for name in names}
+
+
+def test_near_copies_leave_no_split_empty(tmp_path):
+    assert set(splits_of(checked(write_pictures(tmp_path, twins(2)))).values()) == {"training", "validation", "test"}
+
+
+def test_a_patient_who_opts_out_has_no_signature_and_takes_nobody_along(tmp_path):
+    (write_pictures(tmp_path, twins(4)) / "opt-out.txt").write_text("a0\n")
+    found = checked(tmp_path)
+    assert [each.case.name for each in found.cases if not each.checked.signature] == ["a0"]
+    assert "b0" in splits_of(found)
+
+
+def test_a_begun_job_keeps_its_cohort(tmp_path, monkeypatch):
+    root = write_pictures(tmp_path / "scans", twins())
+    cohort = CohortFolder(tmp_path)
+    cohort.data.write_bytes(bytes(root.resolve()))
+    cohort.key.write_bytes(b"k" * 32)
+    monkeypatch.setenv(VARIABLE, str(cohort.path))
+    before = cases_of_job(checked(root, joins_near_copies=False))
+    cohort.found.rename(cohort.fixed)
+    assert divided({each.case.name: each.split for each in before.listed})
+    assert cases_of_job(checked(root)) == before
