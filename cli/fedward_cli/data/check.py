@@ -18,6 +18,7 @@ from fedward_cli.report.comparison import short_names
 from fedward_cli.report.table import Table
 from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
+from fedward_imaging.datasets.near_copies.cases import SiteCase, pairs_of_sites, warnings_between_sites
 from fedward_imaging.datasets.refusals import at_site, descriptions_for
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
@@ -37,6 +38,7 @@ class CheckReport:
     surveys: dict[Path, Survey]
     differences: list[DataWarning]
     targets: Wanted = field(default_factory=dict)
+    near_copies: Sequence[tuple[SiteCase, SiteCase]] = ()
 
     @property
     def problems(self) -> int:
@@ -115,7 +117,10 @@ def check_folders(
     names = {class_name(target.name): target.name for each in statistics.values() for target in each.targets}
     differences = compare_sites(statistics, list(names.values()) if targets else [])
     differences += compare_patterns({str(folder): each.brightness for folder, each in surveys.items()})
-    return CheckReport(data, surveys, differences, targets or {})
+    names_of_folders = short_names(list(surveys))
+    pairs = pairs_of_sites(dict(zip(names_of_folders, (each.near_copies for each in surveys.values()), strict=True)))
+    differences += warnings_between_sites(pairs)
+    return CheckReport(data, surveys, differences, targets or {}, pairs)
 
 
 def _parent_advice(folder: Path) -> str:

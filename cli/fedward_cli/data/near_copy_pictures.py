@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -27,11 +27,11 @@ class ShownPair:
     has_other_classes: bool
 
 
-def shown_pairs(pairs: Sequence[tuple[SiteCase, SiteCase]], names: Mapping[str, str]) -> list[ShownPair]:
-    """Return the pairs for the page, first those whose classes disagree. `names` has each site's short name."""
+def shown_pairs(pairs: Sequence[tuple[SiteCase, SiteCase]], *, names_sites: bool) -> list[ShownPair]:
+    """Return the pairs for the page, first those whose classes disagree."""
 
     def caption(each: SiteCase) -> str:
-        name = f"{names[each.site]}/{each.case.name}" if len(names) > 1 else each.case.name
+        name = f"{each.site}/{each.case.name}" if names_sites else each.case.name
         classes = (f"{target}: {value}" for target, value in each.case.classes.items())
         return " · ".join(filter(None, [name, each.case.side, *classes]))
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.data.check import CheckReport
+from fedward_cli.data.near_copy_pictures import shown_pairs
 from fedward_cli.data.text import remedy_sentence, survey_facts
 from fedward_cli.folders.synthetic import is_synthetic
 from fedward_cli.report.rendering import write_private_page
@@ -21,6 +22,7 @@ from fedward_imaging.survey.measurements import mask_of
 from fedward_imaging.survey.slices import draw_slices
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.notices import NoticeCode
 
 
 def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
@@ -48,6 +50,7 @@ def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
         datasets=datasets,
         problems=[(names[root], each) for root, found in report.surveys.items() for each in found.problems],
         causes=report.causes(),
+        pairs=shown_pairs(report.near_copies, names_sites=len(names) > 1),
         is_synthetic=all(map(is_synthetic, report.surveys)),
         listed=listed,
         remedy_sentence=remedy_sentence,
@@ -57,11 +60,12 @@ def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
 def _chosen(found: Survey, most: int) -> list[str]:
     """Choose at most `most` cases to draw, and return their names, with the cases that have a warning first.
 
-    Cases are taken in turn from each warning and from an evenly spaced sample of the data set.
+    Cases are taken in turn from each warning and from an evenly spaced sample of the data set. Near copies have
+    their own section.
     """
     names = [case.name for case, _ in found.sides]
     spread = names[:: max(1, len(names) // most)]
-    rarest_first = sorted((notice.cases for notice in found.notices), key=len)
+    rarest_first = sorted((each.cases for each in found.notices if each.code != NoticeCode.NEAR_COPIES), key=len)
     turns = chain.from_iterable(zip_longest(*rarest_first, spread))
     usable = set(names)
     chosen = [name for name in dict.fromkeys(turns) if name in usable][:most]

@@ -10,7 +10,7 @@ import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -49,11 +49,13 @@ class _Site:
     Attributes:
         unclassified: The members that have none of the job's classes. A job counts them, and does not use them.
         is_flat: Whether the scans are 2D images.
+        has_near_copies: Whether cases of different patients have nearly the same scan.
     """
 
     members: tuple[Member, ...]
     unclassified: frozenset[str]
     is_flat: bool
+    has_near_copies: bool
 
     @property
     def used(self) -> list[Member]:
@@ -74,6 +76,17 @@ def members_of(sites: Mapping[str, Path], selection: Selection) -> list[Member]:
         InputError: A site's data set cannot be used.
     """
     return [member for site in sorted(sites) for member in _read(site, sites[site], selection).used]
+
+
+def moved_by_near_copies(sites: Mapping[str, Path], selection: Selection) -> list[Member]:
+    """Return the cases that get another split if near copies stay together, each with the split by its name alone.
+
+    Raises:
+        InputError: A site's data set cannot be used.
+    """
+    affected = {site: folder for site, folder in sites.items() if _read(site, folder, selection).has_near_copies}
+    together = set(members_of(affected, replace(selection, joins_near_copies=True)))
+    return [each for each in members_of(affected, replace(selection, joins_near_copies=False)) if each not in together]
 
 
 def write_pool(
@@ -166,6 +179,7 @@ def _split(site: str, dataset: Dataset) -> _Site:
         members=tuple(Member(site, each.case.name, each.patient, each.split) for each in used),
         unclassified=frozenset(each.case.name for each in used if dataset.folder.is_unclassified(each.case)),
         is_flat=used[0].checked.is_flat,
+        has_near_copies=bool(checked.near_copies.pairs),
     )
 
 

@@ -128,6 +128,8 @@ class SiteData:
     """A line for each site on how its files were understood."""
     declares_patients: dict[str, bool] = field(default_factory=dict)
     """Whether a site declares the patient of every case, by site."""
+    near_copies: list[set[tuple[str, str]]] = field(default_factory=list)
+    """The groups of near copies, with the site and the name of each case. They are never stored."""
 
     def before_split(self, test_fraction: float | None) -> dict[str, Statistics]:
         """Return the statistics with counts that include the job's test cases and patients, as on a hub."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from fedward_cli.errors import InputError
@@ -17,7 +17,7 @@ from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED
 from fedward_protocol.advice import Advice
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, key_id
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
@@ -88,6 +88,16 @@ def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
                     "score it on other patients, or train without model.initial",
                 )
                 yield Problem.of(SCORED_AFTER_TRAINING, advice)
+
+
+def members_by_name(run: Folder, cases: Iterable[tuple[str, str]]) -> dict[tuple[str, str], Member]:
+    """Return the member of a run's cohorts for each of these cases that has one. A case is its site and its name."""
+    if not key_file(run).exists():
+        return {}
+    key = key_file(run).read_bytes()
+    names = {(site, pseudonym(key, name)): name for site, name in cases}
+    members = ((site, each) for site in {site for site, _ in names} for each in _cohort(run, site).members)
+    return {(site, names[site, each.case]): each for site, each in members if (site, each.case) in names}
 
 
 def _cohort(run: Folder, site: str) -> Cohort:

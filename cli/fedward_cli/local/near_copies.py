@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.cohorts import members_by_name
 from fedward_cli.records import WARNINGS, DataWarning, Warnings, parse, write_record
@@ -18,17 +19,17 @@ from fedward_protocol.plan import Plan
 _SCORED: tuple[Part, ...] = ("test", "validation")
 
 
-def record_near_copies(folder: Folder, job: JobFile, plan: Plan) -> None:
+def record_near_copies(folder: Folder, job: JobFile, plan: Plan, found: SiteData | None) -> None:
     """Replace a completed run's warnings about near copies by one that says what they mean for its scores.
 
     The splits are taken from the cohorts, because a resumed or continued job may have others than a new one would.
     """
-    if not (job.site_data and job.site_data.near_copies and plan.rounds.count):
+    if not (found and found.near_copies and plan.rounds.count):
         return
     path = folder.out / WARNINGS
     stored = parse(Warnings, path.read_bytes(), str(path)) if path.exists() else Warnings()
     others = [each for each in stored.warnings if each.code != NoticeCode.NEAR_COPIES]
-    warning = _warning(folder, job, plan, job.site_data.near_copies)
+    warning = _warning(folder, job, plan, found.near_copies)
     write_record(path, stored.model_copy(update={"warnings": (warning, *others)}))
 
 

@@ -25,6 +25,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.duration import announce_duration
+from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_shortage, gpu_warning
@@ -40,6 +41,7 @@ from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.insight import has_synthetic_data, with_insight
+from fedward_cli.local.near_copies import record_near_copies
 from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, record_data
 from fedward_cli.local.plan import learning_warnings
@@ -163,27 +165,28 @@ def _run(
             attempt = begin(folder, job, again=before is None)
             is_reviewed = before is not None and (folder.out / WARNINGS).exists()
             cautions: list[str] = []
+            found = job.site_data
             if attempt.plan.model.is_built_in and not is_reviewed:
-                cautions = _review_data(folder, job, attempt.plan, view)
+                found = found or survey_sites(job, view.say)
+                cautions = _review_data(folder, job, attempt.plan, found, view)
             elif not attempt.plan.model.is_built_in:
                 _review_declarations(folder, job, view.say, is_complete=before is not None)
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
-            run = _Run(folder, job, attempt, view, on_metrics, stop, cautions)
+            run = _Run(folder, job, attempt, view, on_metrics, stop, cautions, found)
             return asyncio.run(run.supervised(before, report=report))
     finally:
         view.close()
 
 
-def _review_data(folder: Folder, job: JobFile, plan: Plan, view: View) -> list[str]:
+def _review_data(folder: Folder, job: JobFile, plan: Plan, found: SiteData, view: View) -> list[str]:
     """Show warnings about the sites' data and the job's privacy settings before a local run trains.
 
     The warnings about the data, and the data's label values, are stored in the run's folder. Return only the warnings
     which say that noise or privacy filters may keep the model from learning much.
     """
-    found = job.site_data or survey_sites(job, view.say)
     review_findings(folder.out, job, plan, found, view.say_about_data)
     cautions = list(learning_warnings(job, plan, found))
     for warning in (*cautions, *privacy_warnings(job, plan, found)):
@@ -228,6 +231,7 @@ class _Run:
     stop: threading.Event
     cautions: list[str]
     """The warnings that noise or privacy filters may keep the model from learning much."""
+    site_data: SiteData | None
     started_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     history: History = field(init=False)
     supervisor: Supervisor = field(init=False)
@@ -542,6 +546,7 @@ class _Run:
         result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
         if ending.state == "Completed":
             result = with_delivered_file(result, self.folder, self.attempt.plan)
+            record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)
         local_facts = {"synthetic": self.is_synthetic, "devices": self.devices}
         return write_result(self.folder.out, result.model_copy(update=local_facts))

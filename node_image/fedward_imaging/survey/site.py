@@ -22,6 +22,7 @@ from fedward_imaging.datasets.incomplete import (
 )
 from fedward_imaging.datasets.inspection import count_files
 from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.near_copies.cases import NearCopies
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.selection import Selection
@@ -90,6 +91,7 @@ class Survey:
         set_aside: the number of cases that "setAside" in dataset.json excludes from all jobs.
         declared_tests: the number of usable cases that the data set holds out for testing.
         declares_patients: whether the patient of every used case is declared.
+        near_copies: the signatures of the scans and their similar pairs, which stay at the site too.
         class_patients: the patients of `statistics` by target and class, including classes that must not be named.
     """
 
@@ -107,6 +109,7 @@ class Survey:
     declared_tests: int = 0
     declares_patients: bool = False
     class_patients: dict[tuple[str, str], int] = field(default_factory=dict)
+    near_copies: NearCopies = field(default_factory=NearCopies)
 
 
 def survey(
@@ -122,6 +125,7 @@ def survey(
     any_task: bool = False,
     progress: Callable[[int], None] | None = None,
     may_lack_channels: bool = False,
+    joins_near_copies: bool = True,
 ) -> Survey:
     """Read every case once, unless its patient has opted out.
 
@@ -140,6 +144,7 @@ def survey(
             of one that has.
         progress: called with the number of all cases after each one that was measured.
         may_lack_channels: a case with masks is usable although it lacks a channel.
+        joins_near_copies: as in `Selection`; false for a private job.
 
     Raises:
         RefusedError: no cases are found, the declared split cannot be followed, or a modality is not in the data set.
@@ -156,6 +161,7 @@ def survey(
         targets=targets,
         channels=wanted_channels(data) if "modalities" in data.model_fields_set else None,
         may_lack_channels=may_lack_channels,
+        joins_near_copies=joins_near_copies,
     )
     if is_pool(root) and read_pool(root).splits == {TEST}:
         selection = replace(selection, is_external=True)  # it can serve no other purpose
@@ -219,6 +225,7 @@ def survey(
         brightness=mean_pattern([pattern for _, _, (_, pattern) in used]),
         set_aside=len(dataset.set_aside),
         declares_patients=all(has_declared_patient(case, folder, data) for case, _ in placed),
+        near_copies=checked.near_copies,
         declared_tests=sum(each.is_usable and each.case.name in tests for each in checked.read),
     )
 

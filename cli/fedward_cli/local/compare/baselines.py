@@ -31,7 +31,7 @@ def add_baselines(job: JobFile, out: Path, result: Result, run: Run, new_view: C
     stored = read_baselines(out)
     if stored and not (out / BASELINE_RUNS).exists():  # an earlier release has trained them, or the user has tidied up
         return False
-    design = Design(job, out / BASELINE_RUNS, Folder(out).read_plan)
+    design = Design(job, out / BASELINE_RUNS, Folder(out).read_plan, reference=out)
     trainings = design.trainings([each for each in DEFAULT_VARIANTS if each.kind != FEDERATED], seeds=1)
     outcome = train_all(design, trainings, run, new_view)
     if outcome.is_stopped:

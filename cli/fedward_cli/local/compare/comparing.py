@@ -83,7 +83,7 @@ def compare(
         folders = job.data_folders().values()
         check_copies(folders)
         federated = cache(partial(_configured, job, out, say))
-        design = Design(job, out, lambda: federated().plan(), has_own_policies=has_own_policies)
+        design = Design(job, out, lambda: federated().plan(), has_own_policies=has_own_policies, variants=variants)
         for variant in variants:
             design.check(variant)
         trainings = design.trainings(variants, seeds)

@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 
 from fedward_imaging.datasets.cases import Case, Checked, Notice, notice_about
 from fedward_imaging.datasets.near_copies.search import Pair, find_near_copies, groups_of
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.data_warnings import DataWarning, between_sites
 from fedward_protocol.datasets.notices import NoticeCode
 
 REMEDY = (
-    "Look at the pairs with fedward data check --html. Remove repeats, or declare them as one patient, at one site "
-    "and in one split."
+    "fedward data check --html shows the pairs. Remove the repeats, or declare each pair as one patient of one site."
 )
 
 
@@ -44,7 +44,7 @@ class NearCopies:
     def notices(self) -> tuple[Notice, ...]:
         """Return the warning about near copies, if there are any."""
         names = [self.cases[position].name for group in self.groups() for position in sorted(group)]
-        return notice_about(names, NoticeCode.NEAR_COPIES, "scans are nearly the same as that of another case", REMEDY)
+        return notice_about(names, NoticeCode.NEAR_COPIES, "cases have nearly the same scan as another case", REMEDY)
 
 
 class SiteCase(NamedTuple):
@@ -52,6 +52,11 @@ class SiteCase(NamedTuple):
 
     site: str
     case: Case
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """The names of the site and the case."""
+        return self.site, self.case.name
 
 
 def pairs_of_sites(sites: Mapping[str, NearCopies]) -> list[tuple[SiteCase, SiteCase]]:
@@ -69,5 +74,5 @@ def pairs_of_sites(sites: Mapping[str, NearCopies]) -> list[tuple[SiteCase, Site
 def warnings_between_sites(pairs: Sequence[tuple[SiteCase, SiteCase]]) -> list[DataWarning]:
     """Return a warning if any of the pairs has its cases at two sites."""
     sites = sorted({each.site for first, second in pairs if first.site != second.site for each in (first, second)})
-    message = "scans are nearly the same as one in another data set"
+    message = f"nearly the same scans occur in several of the data sets {listed(sites)}"
     return [between_sites(NoticeCode.NEAR_COPIES, sites, message, REMEDY)] if sites else []

@@ -1,0 +1,130 @@
+"""Near copies in simulated sites, comparisons, the check's page and a run's warnings."""
+
+import pytest
+from tests.unit.imaging.datasets.repeated_scans import brighter, divided, picture_of, strangers, twins, write_pictures
+
+from fedward_cli.data.check import check_folders
+from fedward_cli.data.page import write_page
+from fedward_cli.data.split import split_dataset
+from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.automatic import configure_job, sourceless_spec
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.overrides import parse_override
+from fedward_cli.local.cohorts import key_file
+from fedward_cli.local.compare.trainings import Design
+from fedward_cli.local.compare.variants import DEFAULT_VARIANTS, FEDERATED, Variant
+from fedward_cli.local.near_copies import record_near_copies
+from fedward_cli.records import read_warnings
+from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
+from fedward_protocol.datasets.enrolment import CohortFolder
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Data
+
+KEY = b"k" * 32
+NOISY_SCORES = "evaluation.noise.epsilon=8"
+
+
+def job_on(sites, *settings):
+    spec = sourceless_spec(targets=[{"name": "diagnosis"}])
+    return load_job(None, ["data.testFraction=0.25", *settings], sites, spec=spec)
+
+
+def configured(job):
+    return configure_job(job, lambda _: None, runs_here=False)
+
+
+def splits_in(job):
+    """Return the split that the job's only site draws for each case."""
+    (folder,) = job.data_folders().values()
+    dataset = open_dataset(folder, Selection.for_job(configured(job).plan()))
+    used = dataset.check(scan_reader(dataset.channels, lambda *_: None)).used
+    return {each.case.name.removeprefix("north/"): each.split for each in used}
+
+
+def fix_cohort(run, site, splits):
+    members = tuple(Member(pseudonym(KEY, name), pseudonym(KEY, name), part) for name, part in splits.items())
+    write_file(key_file(run), KEY)
+    write_file(CohortFolder.of_trainer(run.trainer(site)).fixed, Cohort(key_id(KEY), members).to_json())
+
+
+@pytest.fixture
+def two_sites(tmp_path):
+    """Return sites at which b0 repeats a0 within north, and b1 and b2 at south repeat north's a1 and a2."""
+    north = {f"a{number}": picture_of(number) for number in range(6)} | {"b0": brighter(picture_of(0))}
+    south = {f"c{number}": picture_of(10 + number) for number in range(6)}
+    south |= {f"b{number}": brighter(picture_of(number)) for number in (1, 2)}
+    return {
+        "north": write_pictures(tmp_path / "north", north, {"b0": "malignant"}),
+        "south": write_pictures(tmp_path / "south", south),
+    }
+
+
+@pytest.mark.parametrize("options", [{"sites": 3}, {"sites": 2, "skew": 1.0}, {"by": "diagnosis"}])
+def test_data_split_keeps_near_copies_together_without_declaring_patients(tmp_path, options):
+    parts = split_dataset(write_pictures(tmp_path / "all", twins()), tmp_path / "out", test=0.25, **options).parts
+    assert divided({case: name for name, part in parts.items() for case in part.cases}) == []
+    assert len(parts["test"].cases) == 4
+    assert not any(case.patient for case in open_dataset(parts["test"].folder, Selection()).folder.cases)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("privacy", [NOISY_SCORES, "training.differentialPrivacy.targetEpsilon=8"])
+def test_the_split_of_a_private_job_does_not_depend_on_similarity(tmp_path, privacy):
+    with_copies = splits_in(job_on({"north": write_pictures(tmp_path / "twins", twins())}, privacy))
+    assert with_copies == splits_in(job_on({"north": write_pictures(tmp_path / "strangers", strangers())}, privacy))
+
+
+@pytest.mark.heavy
+def test_all_trainings_beside_a_private_one_have_its_split(tmp_path):
+    job = job_on({"north": write_pictures(tmp_path / "north", twins())})
+    variants = [Variant("private", FEDERATED, overrides=(parse_override(NOISY_SCORES, "test"),)), *DEFAULT_VARIANTS]
+    design = Design(job, tmp_path / "out", configured(job).plan, variants=variants)
+    private, *others = (splits_in(design.job_of(each)) for each in design.trainings(variants, 1))
+    assert divided(private)
+    assert others == [private] * 3
+
+
+@pytest.mark.heavy
+def test_baselines_follow_a_run_that_began_with_divided_near_copies(tmp_path):
+    by_name = splits_in(job_on({"north": write_pictures(tmp_path / "strangers", strangers())}))
+    job = job_on({"north": write_pictures(tmp_path / "north", twins())})
+    run = Folder(tmp_path / "run")
+    plan = configured(job).plan()
+    write_file(run.plan, plan.model_dump_json(by_alias=True))
+    fix_cohort(run, "north", by_name)
+    design = Design(job, tmp_path / "out", lambda: plan, reference=run.out)
+    baselines = design.trainings([each for each in DEFAULT_VARIANTS if each.kind != FEDERATED], 1)
+    assert [splits_in(design.job_of(each)) for each in baselines] == [by_name] * 2
+
+
+@pytest.mark.parametrize(
+    ("settings", "of_originals", "expected", "needs_action"),
+    [
+        ((), "training", "2 test cases and 1 validation case", True),
+        ((NOISY_SCORES,), "training", "some scored cases", True),
+        ((), "test", "no scored case", False),
+    ],
+)
+def test_a_run_counts_scored_near_copies_across_sites(
+    tmp_path, two_sites, settings, of_originals, expected, needs_action
+):
+    job = configured(job_on(two_sites, *settings))
+    run = Folder(tmp_path / "run")
+    fix_cohort(run, "north", dict.fromkeys(["a0", "a1", "a2"], of_originals) | {"b0": "test", "a3": "training"})
+    fix_cohort(run, "south", {"b1": "test", "b2": "validation", "c0": "test"})
+    record_near_copies(run, job, job.plan(), job.site_data)
+    (warning,) = read_warnings(run.out)
+    assert (warning.code, warning.sites, warning.needs_action) == ("NearCopies", ("north", "south"), needs_action)
+    assert expected in warning.message
+
+
+@pytest.mark.heavy
+def test_the_check_has_one_finding_and_shows_disagreeing_classes_first(tmp_path, two_sites):
+    report = check_folders(list(two_sites.values()), Data(dataset="scans"))
+    assert [each.warning.code for each in report.causes()].count("NearCopies") == 1
+    write_page(tmp_path / "check.html", report, 1)
+    section = (tmp_path / "check.html").read_text().split('id="near-copies"')[1].split("<h2")[0]
+    assert section.count("<img") == 6
+    assert section.index("north/b0") < section.index("classes disagree") < section.index("south/")
