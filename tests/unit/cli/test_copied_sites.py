@@ -121,6 +121,17 @@ def as_nnunet_without_description(root):
     write(root, TEST, "imagesTs/{}_0000.png", "labelsTs/{}.png")
 
 
+def as_nnunet(root):
+    as_nnunet_without_description(root)
+    description = {"channel_names": {"0": "US"}, "labels": {"background": 0, "lesion": 1}, "file_ending": ".png"}
+    (root / "dataset.json").write_text(json.dumps(description))
+
+
+def in_lists(root):
+    (write(root) / "train.txt").write_text("\n".join(TRAINING))
+    (root / "test.txt").write_text("\n".join(TEST))
+
+
 def splits_of_a_job(sites, **options):
     """Return the splits of all cases in a job on a folder of sites, by the cases' names."""
     job = configure_job(Request(sites, (), **options).job(), lambda _: None)
@@ -133,7 +144,16 @@ def splits_of_a_job(sites, **options):
     return found
 
 
-LAYOUTS = [in_split_json, in_a_column, in_folders, in_folders_of_classes, as_isic, as_nnunet_without_description]
+LAYOUTS = [
+    in_split_json,
+    in_a_column,
+    in_folders,
+    in_folders_of_classes,
+    in_lists,
+    as_isic,
+    as_nnunet,
+    as_nnunet_without_description,
+]
 
 
 @pytest.mark.parametrize("declare", LAYOUTS)

@@ -12,6 +12,7 @@ from fedward_cli.records import SPLITS, ComparedScore, Result, Split, read_round
 from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
+from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
 from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.comparison import listed
@@ -34,13 +35,13 @@ class Trained:
         return f"{self.variant}, seed {self.result.seed}"
 
     def steps_by_round(self) -> dict[int, int]:
-        """Return the optimiser steps of each round, added up over the sites."""
+        """Return the optimiser steps of each round, added up over the sites unless they take them together."""
         # A round that a later attempt has repeated counts once.
         latest = {(each.round, each.site): each.steps for each in read_rounds(self.folder) if each.has_update}
         steps: dict[int, int] = defaultdict(int)
         for (number, _), count in sorted(latest.items()):
             steps[number] += count
-        return dict(steps)
+        return dict.fromkeys(steps, 1) if is_linear_head(self.folder) else dict(steps)
 
 
 class PairedScores:

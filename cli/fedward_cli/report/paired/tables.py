@@ -9,6 +9,7 @@ from pathlib import Path
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split
 from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.report import wording
+from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.scores import PairedScores
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
@@ -122,6 +123,7 @@ def notes_on(paired: PairedScores) -> Iterator[str]:
     """Yield what a reader must know of these particular runs."""
     if private := dict.fromkeys(run.variant for run in paired.runs if _is_private(run.result)):
         yield _NOT_PRIVATE.format(listed(private))
+    yield from notes_on_equal_fits({run.variant: run.folder for run in paired.runs})
 
 
 def baseline_tables(scores: Sequence[ComparedScore], result: Result) -> list[SplitTables]:
