@@ -11,6 +11,15 @@
 {{- end }}
 
 {{/*
+Prometheus's template for an alert's label namespace, by which an AlertmanagerConfig routes; takes the chart's context.
+At the hub, an alert about a job belongs to the job's namespace. An alert without any gets that of the release.
+*/}}
+{{- define "fedward.alertNamespace" -}}
+{{- $ofJob := ternary "$labels.job_namespace " "" (eq .Chart.Name "fedward-hub") }}
+{{- printf "{{ or $labels.namespace %s%q }}" $ofJob .Release.Namespace }}
+{{- end }}
+
+{{/*
 Objects for the Prometheus Operator and Grafana; takes the chart's context.
 The alert rules are the files in rules/, the dashboards those in dashboards/.
 */}}
@@ -44,7 +53,15 @@ spec:
     {{- with $parts.rules.runbookUrl }}
       {{- $rules = replace "runbook_url: " (printf "runbook_url: %s/" (trimSuffix "/" .)) $rules }}
     {{- end }}
-    {{- (fromYaml $rules).groups | toYaml | nindent 4 }}
+    {{- $groups := (fromYaml $rules).groups }}
+    {{- range $groups }}
+      {{- range .rules }}
+        {{- if .alert }}
+          {{- $_ := set .labels "namespace" (include "fedward.alertNamespace" $) }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+    {{- toYaml $groups | nindent 4 }}
     {{- end }}
 {{- end }}
 {{- if $parts.dashboards.enabled }}
