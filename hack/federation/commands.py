@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedward_cli.cluster.kubectl import ClusterError, Kubectl
+from fedward_cli.cluster.kubectl import Kubectl, error_of
 from hack import forks
 from hack.kube.build import binaries
 from hack.kube.control_plane import ControlPlane
@@ -37,7 +37,7 @@ def kubectl_of(plane: ControlPlane) -> Kubectl:
     def run(arguments: Sequence[str], given: str | None = None) -> str:
         done = run_kubectl(plane, *arguments, manifest=given)
         if done.returncode:
-            raise ClusterError(done.stderr)
+            raise error_of(done.stderr, done.returncode)
         return done.stdout
 
     return run

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from fedward_cli.cluster.kubectl import ForbiddenError, KindUnknownError, Kubectl, listed
+from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, KindUnknownError, Kubectl, listed
 from fedward_operator import reasons
 from fedward_operator.diagnosis import Level, ObjectProblem
 from fedward_operator.label_selectors import matches, requirements
@@ -74,6 +74,8 @@ def examine_monitoring(objects: Sequence[Manifest], run: Kubectl) -> tuple[list[
         return [], []
     except ForbiddenError as error:
         return [], [f"whether Prometheus scrapes Fedward; that takes the right to {error.right}"]
+    except ClusterError as error:
+        return [], [f"whether Prometheus scrapes Fedward; {error}"]
 
 
 def _check(operator: Manifest, servers: Sequence[Prometheus], run: Kubectl) -> Iterator[ObjectProblem]:
