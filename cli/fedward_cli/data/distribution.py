@@ -93,6 +93,8 @@ def distribute(
     elif skew is None:
         # The column declares each patient's site, so only the test set is drawn.
         places = _by_value(patients.members(lots), _untested(cases), column)
+        if not test:
+            places |= _sites_of_test_patients(places, cases, column)
     else:
         places = _of_members(_with_skew(patients, _untested(joined), column, shares, skew, seed), lots)
     groups: dict[str, list[Case]] = {name: [] for name in places.values()}
@@ -161,6 +163,17 @@ def _by_value(patients: _Patients, cases: Sequence[Case], column: Column) -> Pla
         )
     everyone = [*patients.training, *patients.validation]
     return {patient: name for value, name in names.items() for patient in everyone if values[patient] == value}
+
+
+def _sites_of_test_patients(places: Places, cases: Sequence[Case], column: Column) -> Places:
+    """Return the site of each declared test patient, if each has one and every site gets some.
+
+    Otherwise the result is empty, and they form the test set. A site without any would draw test patients of its own.
+    """
+    values = {patient: frozenset(own) for patient, own in column.by_patient(cases).items()}
+    sites = {values[patient]: site for patient, site in places.items()}
+    tested = {patient: own for patient, own in values.items() if patient not in places}
+    return {patient: sites[own] for patient, own in tested.items()} if set(tested.values()) == set(sites) else {}
 
 
 def _with_skew(

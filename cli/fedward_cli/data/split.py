@@ -35,7 +35,7 @@ from fedward_protocol.reasons import RefusedError
 
 _SMALLEST_SKEW = 1e-6
 _LARGEST_SKEW = 1e6
-_ANY_FRACTION = 0.2
+ANY_TEST_FRACTION = 0.2
 """Any test fraction selects all test cases that a data set declares, and no others."""
 
 
@@ -102,7 +102,8 @@ def split_dataset(
         skew: The parameter α of a Dirichlet distribution that divides each class among the sites. The smaller it is,
             the more they differ. The classes are the values of `by`, or else those of the only target.
         test: The share of all patients for `out/test`. Their selection does not depend on the four arguments above.
-            If the data set declares test cases, these are the test set, whatever the share.
+            If the data set declares test cases, these are the test set, whatever the share. With `by` and
+            no share, they stay at their own sites if every site has some.
         seed: The same seed gives the same split on every machine.
         targets: The classification targets. If any are given, the cases with a class are copied, without masks.
         patient_pattern: A regular expression whose first group is the patient in a case's name.
@@ -175,7 +176,7 @@ def _open_with_test_cases(source: Path, selection: Selection) -> Dataset:
     dataset = open_dataset(source, selection)
     if not any(each.split == TEST and not each.exclusion for each in dataset.declared()):
         return dataset
-    data = selection.data.model_copy(update={"test_fraction": _ANY_FRACTION})
+    data = selection.data.model_copy(update={"test_fraction": ANY_TEST_FRACTION})
     return open_dataset(source, replace(selection, data=data))
 
 

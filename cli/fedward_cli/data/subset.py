@@ -18,6 +18,7 @@ from fedward_imaging.datasets.cases import (
     LISTED_FORMATS,
     MASKS_FORMAT,
     PAIRS_FORMAT,
+    TEST,
     TRAINING,
     VALIDATION,
     Case,
@@ -141,10 +142,11 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
         document |= without_patient_folders
     # Even an empty one shows that the folder is a data set, and not a patient or a class of its parent.
     _write_json(target / DESCRIPTION, document)
-    validation = [name for name, case in named if case.side == VALIDATION]
-    if validation and VALIDATION not in document:
-        training = [name for name, case in named if case.side != VALIDATION]
-        _write_json(target / SPLIT, {TRAINING: training, VALIDATION: validation})
+    splits: dict[str, list[str]] = {TRAINING: []}
+    for name, case in named:
+        splits.setdefault(case.side or TRAINING, []).append(name)
+    if TEST in splits or (VALIDATION in splits and VALIDATION not in document):
+        _write_json(target / SPLIT, splits)
     return names
 
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from itertools import groupby
 
 from fedward_cli.data.check import CheckReport
-from fedward_cli.data.split import SplitResult
+from fedward_cli.data.split import ANY_TEST_FRACTION, TEST, SplitResult
 from fedward_cli.errors import visible as visible
 from fedward_cli.jobs.findings import DataFinding
 from fedward_cli.report.class_table import TABULATED
@@ -124,8 +124,10 @@ def split_text(result: SplitResult) -> str:
     lines += _notices("left out", result.left_out)
     lines += _notices("warning", [each for each in result.notices if each.code not in TABULATED])
     folder = next(iter(result.parts.values())).folder.parent
-    targets = [word for name in result.targets for word in ("--target", name)]
-    command = visible(f"  {shlex.join(['fedward', 'run', str(folder), *targets])}")
+    options = [word for name in result.targets for word in ("--target", name)]
+    if result.declared_test_cases and TEST not in result.parts:
+        options += ["--test-fraction", str(ANY_TEST_FRACTION)]
+    command = visible(f"  {shlex.join(['fedward', 'run', str(folder), *options])}")
     return "\n".join([*lines, "", "Next:", command])
 
 

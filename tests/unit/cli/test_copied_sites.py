@@ -167,6 +167,25 @@ def test_a_job_on_the_copies_tests_exactly_the_declared_test_cases(tmp_path, dec
     assert sorted(name for name in splits if splits[name] == "test") == TEST
 
 
+@pytest.mark.parametrize(
+    ("declare", "centres", "is_external"),
+    [
+        *((each, "ABAB", False) for each in (in_split_json, in_lists, as_nnunet)),
+        *((in_lists, centres, True) for centres in ("AAAA", "ABCC")),
+    ],
+)
+def test_declared_test_cases_stay_at_their_centres_if_each_has_some(tmp_path, declare, centres, is_external):
+    declare(tmp_path / "all")
+    write_table(tmp_path / "all", centre="AB" * 4 + centres)
+
+    printed = fedward("data", "split", tmp_path / "all", tmp_path / "sites", "--by=centre")
+
+    assert (tmp_path / "sites/test").exists() == is_external
+    splits = splits_of_a_job(tmp_path / "sites", test_fraction=0.2 if "--test-fraction 0.2" in printed else None)
+    assert sorted(name for name in splits if splits[name] == "test") == TEST
+    assert "validation" in splits.values()
+
+
 def test_a_copy_of_a_test_case_does_not_train(tmp_path):
     in_a_column(tmp_path / "all")
     for part in ("images", "masks"):
