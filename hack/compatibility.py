@@ -25,17 +25,8 @@ Member = griffe.Object | griffe.Alias
 OFFERED = ("fedward", "fedward_cli.api", "fedward_cli.data.split", "fedward_protocol.plan")
 """The modules that the manual offers to programs. Their names cannot be in `ACCEPTED`, and their defaults must stay."""
 
-ACCEPTED: dict[str, str] = {}
-_IN_THE_LOG = "printing is now up to `prediction.log`, because a prediction from Python prints nothing"
 _ONE_RULE = "it detected or read one kind of split file; `splits.declared` now follows them all"
-ACCEPTED = {
-    "fedward_cli.prediction.batch.Inputs": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.print_line": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.show_doubts": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.show_failure": _IN_THE_LOG,
-    "fedward_cli.prediction.batch.with_progress": _IN_THE_LOG,
-    "fedward_cli.prediction.output.Output": _IN_THE_LOG,
-    "fedward_cli.report.classifier.confusion_table": "a report now has a matrix for each target",
+ACCEPTED: dict[str, str] = {
     "fedward_imaging.datasets.splits.split_files.SPLIT_FILES": _ONE_RULE,
     "fedward_imaging.datasets.splits.split_files.declared_split": _ONE_RULE,
     "fedward_imaging.datasets.splits.split_files.fold_notices": _ONE_RULE,
@@ -49,7 +40,6 @@ ACCEPTED = {
     "fedward_imaging.datasets.unread.file_names.split_of_word": _ONE_RULE,
     "fedward_imaging.datasets.unread.file_names.suspect_of": _ONE_RULE,
     "fedward_imaging.datasets.unread.mentions": _ONE_RULE,
-    "fedward_node.gateway.outgoing.Outgoing": "without its privacy checks, it would release what a policy forbids",
 }
 """The internal names that have changed since the last release, each with the reason why the old form cannot stay."""
 

@@ -60,6 +60,8 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
         followed, has_open_folds = _choose_folds([each for each in found if not each.doubt], description)
     except RefusedError as refused:
         return replace(folder, split_fault=(refused.reason, refused.cause, refused.remedy))
+    if not (found or has_open_folds):
+        return folder
     layout = _layout(folder, description, of_layout)
     stated = [each for each in followed if _restricts(each, folder)]
     deciding = stated

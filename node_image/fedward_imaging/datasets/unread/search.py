@@ -123,7 +123,7 @@ def _excluded_names(suspect: Suspect) -> set[str]:
         names |= {cell for column in name_columns(table) for cell in table.cells(column)}
         cells = {cell for row in (block.keys, *block.rows) for cell in row}
         words = {word.strip("\"'()[].") for cell in cells for word in re.split(r"[\s,;:=]+", cell)}
-        names |= {text for text in cells | words if not SHORT_NUMBER.fullmatch(text)}
+        names |= {text for text in cells | words if not SHORT_NUMBER.fullmatch(re.sub(r"^\W+|\W+$", "", text))}
     return names
 
 

@@ -47,6 +47,7 @@ _MOST_BYTES = 128 << 20
 _MOST_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
 _FIRST_LINES = 60
+_BULLET = re.compile(r"^\s*([-*•]+|\d+[.)]\s)")
 _KEY = re.compile(r"""(?:^([ \t-]*)|[{,][ \t]*)["']?(\w[\w -]{0,40}?)["']?[ \t]*(?::(?![\\/])|=)""", re.MULTILINE)
 
 
@@ -76,7 +77,7 @@ def format_of(path: Path) -> str:
 
 def title_of(path: Path) -> str:
     """Return a file's name without its ending."""
-    return Path(path.name.removesuffix(".gz")).stem
+    return path.name.removesuffix(".gz").rsplit(".", 1)[0]
 
 
 def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
@@ -225,7 +226,7 @@ def _under_headings(lines: Sequence[str], *, is_table: bool) -> Iterator[Block]:
     yield from (Block(keys, _rows(own, is_table=is_table)) for keys, own in sections if own)
 
 
-def _rows(lines: Sequence[str], *, is_table: bool) -> list[Cells]:
+def _rows(lines: Sequence[str], *, is_table: bool) -> Sequence[Cells]:
     counts = {each: sum(each in line for line in lines[:_FIRST_LINES]) for each in "\t;,|"}
     delimiter = max(counts, key=counts.__getitem__)
     if is_table or 2 * counts[delimiter] > len(lines[:_FIRST_LINES]):
@@ -244,7 +245,7 @@ def _rows(lines: Sequence[str], *, is_table: bool) -> list[Cells]:
 
 def _spaced_cells(line: str) -> list[str]:
     """Split a line at its spaces, but keep a name such as "benign (1).png" or "Patient 7" whole."""
-    words = [word.rstrip(",;:") for word in takewhile(lambda word: word != "#", line.lstrip("-*• \t").split())]
+    words = [word.rstrip(",;:") for word in takewhile(lambda word: word != "#", _BULLET.sub("", line).split())]
     if not words or (words[0].isalpha() and plain_split_of(words[0])):
         return words
     files = (at for at, word in enumerate(words) if re.search(r"\.[A-Za-z]\w+\W?$", word))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
 
@@ -56,6 +56,8 @@ class CaseFinder:
         best: list[tuple[str, Found]] = []
         most = -1
         for column in name_columns(listing, scan_column):
+            if most > 0 and _are_numbers(listing.cells(column)):
+                break  # they may count the rows
             heading = listing.header[column] or listing.path.stem
             is_patient = any(
                 columns.has_role(each.rstrip("s"), columns.PATIENT) for each in (heading, *words_of(heading))
@@ -92,7 +94,7 @@ class CaseFinder:
         if name.isdecimal() and not SHORT_NUMBER.fullmatch(name) and (found := self._index.find(name, is_loose=True)):
             return found
         key = loose(parts[0].removesuffix("_0000"))
-        return Found(self._by_start.get(key) or self._by_number.get(self._without_title(key), ()))
+        return Found(self._by_start.get(key) or self._by_number.get(self._without_title(key), set()))
 
     def _without_title(self, key: str) -> str:
         """Turn "case 7" into "7", unless some cases are themselves named like that."""
@@ -193,17 +195,21 @@ def name_columns(listing: Listing, scan_column: str = "") -> list[int]:
         return declared
     cells = [set(listing.cells(column)) - {""} for column in range(len(header))]
     filled = [column for column, own in enumerate(cells) if own and header[column] != (listing.column or None)]
-    varied = [at for at in filled if len(cells[at]) > min(len(listing.rows) / 2, _MOST_CATEGORIES) or len(filled) == 1]
+    varied = [at for at in filled if len(cells[at]) > min(len(listing.rows) / 2, _MOST_CATEGORIES)]
     named = [at for at in filled if columns.is_identifier(header[at]) and (at in varied or columns.is_key(header[at]))]
-    numeric = [at for at in filled if all(re.fullmatch(r"-?\d{1,4}|-?\d*[.,]\d+", cell) for cell in cells[at])]
-    texts = [at for at in dict.fromkeys(named + varied) if at not in numeric]
+    numeric = [at for at in filled if _are_numbers(cells[at])]
+    texts = [at for at in dict.fromkeys(named + (filled if len(filled) == 1 else varied)) if at not in numeric]
     numbers = [at for at in named if at in numeric]
     if any(at in named or ending_of(min(cells[at])) for at in texts):
         numbers = [at for at in numbers if columns.has_role(header[at], columns.PATIENT)]
     elif not numbers:
         titled = [at for at in varied if not any(header) or not re.fullmatch(r"(?i)|index|idx|unnamed.*", header[at])]
         numbers = [at for at in titled[:1] if at in numeric]
-    return sorted(texts + numbers, key=lambda at: -len(cells[at]))
+    return sorted(texts + numbers, key=lambda at: (at in numeric, -len(cells[at])))
+
+
+def _are_numbers(cells: Iterable[str]) -> bool:
+    return all(re.fullmatch(r"-?\d{0,4}|-?\d*[.,]\d+", cell) for cell in cells)
 
 
 def _stem(name: str) -> str:

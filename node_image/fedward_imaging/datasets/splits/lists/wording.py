@@ -24,7 +24,7 @@ _FILLER = re.compile(
 )
 _EXAMINATION = re.compile(r"\b(blood|lab|pcr|stress|function|walk) test\b|\bretest\b|\b(reader|quality) eval")
 _METRIC = re.compile(
-    r"\b(dice|dsc|m?iou|jaccard|hausdorff|assd|nsd|auc|auroc|logits?|metrics?|predictions?|submission)\b"
+    r"\b(dice|dsc|m?iou|jaccard|hausdorff|assd|nsd|auc|auroc|logits?|metrics?|predictions?|submission|doubt)\b"
     r"|^(y |model |mean )?(preds?|predicted|probs?|proba|probability|loss|accuracy|hd)\b"
 )
 _OUTPUT = re.compile(r"(result|score|log|error|output)s?")
