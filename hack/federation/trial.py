@@ -22,6 +22,7 @@ from tempfile import TemporaryDirectory
 import yaml
 
 from fedward_cli.cluster.kubectl import ClusterError, KindUnknownError, connected, find, kubectl, listed, use
+from fedward_cli.cluster.prometheus import Prometheus, find_servers
 from fedward_cli.cluster.sites import rights
 from fedward_operator import naming
 from fedward_operator.manifests import Manifest
@@ -42,7 +43,7 @@ _SCANS = "scans"
 _PULL_SECRET = "registry"
 _TIMEOUT = "--timeout=15m"
 _PULL_S = 3600
-"""The trainer's image has 3 GB."""
+"""The trainer's image has up to 3 GB."""
 _SCHEDULING_S = 600
 _SETTLING_S = 30
 """How long a pod's problem may last, because the kubelet tries again."""
@@ -59,12 +60,14 @@ class Trial:
     Attributes:
         research: The namespace for jobs.
         pull_secret: A file with the registry's credentials, in the format of Docker's `config.json`.
+        prometheus: The server that monitors the trial, if the cluster has one.
     """
 
     context: str
     registry: str
     research: str
     pull_secret: Path | None
+    prometheus: Prometheus | None = None
 
     @property
     def namespaces(self) -> list[str]:
@@ -73,7 +76,8 @@ class Trial:
     @property
     def common_values(self) -> Manifest:
         secrets = [{"name": _PULL_SECRET}] if self.pull_secret else []
-        return {"imageRegistry": self.registry, "imagePullSecrets": secrets, "commonLabels": {MARK: "true"}}
+        values = {"imageRegistry": self.registry, "imagePullSecrets": secrets, "commonLabels": {MARK: "true"}}
+        return values | (self.prometheus.chart_values if self.prometheus else {})
 
     @property
     def hub_values(self) -> Manifest:
@@ -107,11 +111,16 @@ def deploy(context: str, registry: str, confirmed: str, pull_secret: Path | None
     if pull_secret and not pull_secret.is_file():
         raise TrialError(f"PULL_SECRET: there is no file {pull_secret}")
     existing = _names("namespace")
-    trial = Trial(context, registry, _SPARE_RESEARCH if _RESEARCH in existing else _RESEARCH, pull_secret)
+    research = _SPARE_RESEARCH if _RESEARCH in existing else _RESEARCH
+    trial = Trial(context, registry, research, pull_secret, _find_prometheus())
     _check_cluster(trial)
     pod_template = _pod_template(trial)
     _print(f"This installs a hub and two hospitals with synthetic scans, from the images in {registry}.")
     _print(f"It creates Fedward's resource types, cluster roles, and the namespaces {', '.join(trial.namespaces)}.")
+    if trial.prometheus:
+        _print(f"It adds dashboards, and monitors and alert rules for {trial.prometheus}.")
+    else:
+        _print("Monitoring stays off, because the cluster has no Prometheus of the Prometheus Operator.")
     _confirm("Install into", context, confirmed)
     try:
         _install(trial, pod_template)
@@ -180,6 +189,13 @@ def _own_namespaces() -> list[str]:
     ]
 
 
+def _find_prometheus() -> Prometheus | None:
+    try:
+        return next(iter(find_servers(kubectl)), None)
+    except KindUnknownError:
+        return None
+
+
 def _check_cluster(trial: Trial) -> None:
     if _own_namespaces():
         raise TrialError(f"the context {trial.context} already has a trial; remove it first with: make undeploy")
@@ -245,7 +261,7 @@ def _install(trial: Trial, pod_template: Manifest) -> None:
 
     with TemporaryDirectory() as temporary:
         folder = Path(temporary)
-        _print("Pulling the trainer's image (3 GB), and checking that network policies are enforced")
+        _print("Pulling the trainer's image (up to 3 GB), and checking that network policies are enforced")
         for namespace in HOSPITALS.values():
             _create(_scan_loader(pod_template), "--namespace", namespace)
         _fedward(trial.context, "phantom", str(folder / _SCANS), "--sites", str(len(HOSPITALS)))
