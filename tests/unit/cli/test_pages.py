@@ -59,12 +59,12 @@ def comparison(folder):
     return Comparison([runs.write(folder / name, runs.result()) for name in ("short", LONG)]).write(folder)
 
 
-def labels(folder, highest_doubt=0.9):
+def labels(folder, highest_doubt=0.9, first_note="The mask is mirrored."):
     plan = plan_for()
     pictures = (Picture(jpeg=as_jpeg(Image.new("L", (512, 300))), caption="CT"),) * 3
     cases = [
         CaseFinding(case=name, patient=LONG, split="training", doubt=doubt, note=note, pictures=pictures)
-        for name, doubt, note in ((LONG, highest_doubt, "The mask is mirrored."), ("ordinary", 0.1, ""))
+        for name, doubt, note in ((LONG, highest_doubt, first_note), ("ordinary", 0.1, ""))
     ]
     findings = Findings(plan_digest=plan.digest().hex(), round=3, evidence=Evidence(), cases=cases)
     (folder / "findings.json").write_text(findings.model_dump_json())
@@ -166,6 +166,11 @@ def test_unremarkable_labels_are_folded_away(tab, tmp_path):
     tab.open(page, LAPTOP)
     shown = tab.evaluate("document.body.innerText")
     assert ("mirrored" in shown, "ordinary" in shown, "ordinary" in page.read_text("utf-8")) == (True, False, True)
+
+
+@pytest.mark.parametrize(("doubt", "tone"), [(0.3, "good"), (0.95, "neutral")])
+def test_the_page_of_labels_does_not_vouch_for_a_label_that_the_model_is_unsure_of(tmp_path, doubt, tone):
+    assert f'class="verdict {tone}"' in labels(tmp_path, doubt, first_note="").read_text("utf-8")
 
 
 @pytest.mark.parametrize(("doubt", "is_warning"), [(0.3, False), (0.9, True)])
