@@ -5,16 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field
-from pydantic.alias_generators import to_camel
+from pydantic import Field
+
+from fedward_protocol.records import Record
 
 _Count = Annotated[int, Field(ge=0, lt=2**64)]
 
 
-class DataWarning(BaseModel):
+class DataWarning(Record):
     """A problem of a site's data, or a difference between sites. It names no case, because reports are passed on."""
-
-    model_config = ConfigDict(frozen=True, extra="ignore", alias_generator=to_camel, populate_by_name=True)
 
     code: str
     sites: tuple[str, ...]

@@ -120,10 +120,10 @@ def judge(
 
 def not_reported(plan: Plan) -> LabelJudgement:
     """Return the hub's statement about a site that has reported no check of its labels by the end of a job."""
-    why = f"That takes {FEWEST_PATIENTS} patients"
-    if plan.data.has_classes:
-        why = f"That takes {FEWEST_PATIENTS} validation patients in each of two classes"
-    why += ", and a site that releases the result."
+    why = (
+        f"That takes a site that releases the result, and {FEWEST_PATIENTS} patients; "
+        "for a classifier, as many validation patients in each of two classes."
+    )
     remedy = "Ask it to look at labels.html, or else at its trainer's log."
     if is_private(plan):
         why = "In a job with noise for privacy, the result stays at the hospital."
