@@ -44,6 +44,6 @@ def _site_namespaces(objects: Sequence[Manifest]) -> set[str]:
         each["metadata"]["namespace"]
         for each in objects
         if each["kind"] == "SitePolicy"
-        and any("hostPath" in dataset["volume"] for dataset in each["spec"].get("datasets") or ())
+        and any("hostPath" in dataset["volume"] for dataset in each.get("spec", {}).get("datasets") or ())
     }
     return {each["metadata"]["namespace"] for each in deployments_named(SITE_OPERATOR, objects)} - with_host_paths
