@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from itertools import permutations
-from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.findings import DataFinding
@@ -12,9 +11,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.records import DataWarning
 from fedward_protocol.datasets.comparison import listed
-from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
-from fedward_protocol.reasons import RefusedError
 
 _REMEDY = "Give each label the same value in the masks of all sites, or use a built-in task or federation.cases()."
 
@@ -56,24 +53,7 @@ def raw_label_findings(job: JobFile) -> Iterator[DataFinding]:
 
 
 def _declared(job: JobFile) -> dict[str, _Values]:
+    from fedward_imaging.datasets.stored_values import stored_values
+
     folders = job.data_folders()
-    return {site: _values_in(folder) for site, folder in folders.items()} if len(folders) > 1 else {}
-
-
-def _values_in(root: Path) -> _Values:
-    from fedward_imaging.datasets.description import find_description
-    from fedward_imaging.datasets.files import walk
-    from fedward_imaging.datasets.legend.declared import BACKGROUND, colour_text, read_declared
-
-    try:
-        description = find_description(root, walk(root)[0])
-        _, legend = read_declared(description.document.get("labels"))
-    except RefusedError:  # the folder may have a layout that only the job's own code reads
-        return {}
-    # The description numbers colours, and exchanges the background's value with 0.
-    exchanged = {0: description.background, description.background: 0}
-    found = {}
-    for name, values in {BACKGROUND: frozenset({0}), **description.labels}.items() if description.labels else ():
-        colours = [colour_text(colour) for colour, value in legend.colours if value in values]
-        found[label_name(name)] = frozenset(colours or (str(exchanged.get(value, value)) for value in values))
-    return found
+    return {site: stored_values(folder) for site, folder in folders.items()} if len(folders) > 1 else {}
