@@ -18,7 +18,7 @@ from fedward_cli.report.comparison import short_names
 from fedward_cli.report.table import Table
 from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
-from fedward_imaging.datasets.near_copies.cases import SiteCase, pairs_of_sites, warnings_between_sites
+from fedward_imaging.datasets.near_copies.cases import SiteCase, notices_between_sites, pairs_of_sites
 from fedward_imaging.datasets.refusals import at_site, descriptions_for
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
@@ -117,9 +117,10 @@ def check_folders(
     names = {class_name(target.name): target.name for each in statistics.values() for target in each.targets}
     differences = compare_sites(statistics, list(names.values()) if targets else [])
     differences += compare_patterns({str(folder): each.brightness for folder, each in surveys.items()})
-    names_of_folders = short_names(list(surveys))
-    pairs = pairs_of_sites(dict(zip(names_of_folders, (each.near_copies for each in surveys.values()), strict=True)))
-    differences += warnings_between_sites(pairs)
+    sites = dict(zip(surveys, short_names(list(surveys)), strict=True))
+    pairs = pairs_of_sites({sites[folder]: each.near_copies for folder, each in surveys.items()})
+    for folder, each in surveys.items():
+        each.notices.extend(notices_between_sites(sites[folder], pairs))
     return CheckReport(data, surveys, differences, targets or {}, pairs)
 
 

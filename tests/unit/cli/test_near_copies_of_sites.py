@@ -123,7 +123,8 @@ def test_a_run_counts_scored_near_copies_across_sites(
 @pytest.mark.heavy
 def test_the_check_has_one_finding_and_shows_disagreeing_classes_first(tmp_path, two_sites):
     report = check_folders(list(two_sites.values()), Data(dataset="scans"))
-    assert [each.warning.code for each in report.causes()].count("NearCopies") == 1
+    (finding,) = (each for each in report.causes() if each.warning.code == "NearCopies")
+    assert len(finding.cases) == 6
     write_page(tmp_path / "check.html", report, 1)
     section = (tmp_path / "check.html").read_text().split('id="near-copies"')[1].split("<h2")[0]
     assert section.count("<img") == 6

@@ -8,13 +8,10 @@ from typing import Any, NamedTuple
 
 from fedward_imaging.datasets.cases import Case, Checked, Notice, notice_about
 from fedward_imaging.datasets.near_copies.search import Pair, find_near_copies, groups_of
-from fedward_protocol.datasets.comparison import listed
-from fedward_protocol.datasets.data_warnings import DataWarning, between_sites
 from fedward_protocol.datasets.notices import NoticeCode
 
-REMEDY = (
-    "fedward data check --html shows the pairs. Remove the repeats, or declare each pair as one patient of one site."
-)
+_MESSAGE = "cases have nearly the same scan as another case"
+REMEDY = "See the pairs with fedward data check --html. If a pair lies in two splits or sites, remove one case."
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +41,7 @@ class NearCopies:
     def notices(self) -> tuple[Notice, ...]:
         """Return the warning about near copies, if there are any."""
         names = [self.cases[position].name for group in self.groups() for position in sorted(group)]
-        return notice_about(names, NoticeCode.NEAR_COPIES, "cases have nearly the same scan as another case", REMEDY)
+        return notice_about(names, NoticeCode.NEAR_COPIES, _MESSAGE, REMEDY)
 
 
 class SiteCase(NamedTuple):
@@ -71,8 +68,8 @@ def pairs_of_sites(sites: Mapping[str, NearCopies]) -> list[tuple[SiteCase, Site
     return pairs
 
 
-def warnings_between_sites(pairs: Sequence[tuple[SiteCase, SiteCase]]) -> list[DataWarning]:
-    """Return a warning if any of the pairs has its cases at two sites."""
-    sites = sorted({each.site for first, second in pairs if first.site != second.site for each in (first, second)})
-    message = f"nearly the same scans occur in several of the data sets {listed(sites)}"
-    return [between_sites(NoticeCode.NEAR_COPIES, sites, message, REMEDY)] if sites else []
+def notices_between_sites(site: str, pairs: Sequence[tuple[SiteCase, SiteCase]]) -> list[Notice]:
+    """Return the warning about those of a site's cases that have near copies only at other sites."""
+    paired = {each.case.name for pair in pairs for each in pair if each.site == site}
+    at_home = {each.case.name for pair in pairs if pair[0].site == pair[1].site == site for each in pair}
+    return list(notice_about(sorted(paired - at_home), NoticeCode.NEAR_COPIES, _MESSAGE, REMEDY))
