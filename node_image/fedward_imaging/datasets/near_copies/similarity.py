@@ -69,7 +69,7 @@ def outlines_of(planes: Planes, side: int) -> Planes:
     """Return the coarse structure of square pictures in `side` × `side` pixels, with the same contrast everywhere."""
     small = _blurred(planes, 0.6 * planes.shape[-1] / side, side)
     detail = small - _blurred(small, 2, side)
-    return detail / np.sqrt(_blurred(detail**2, 2, side) + 1)
+    return np.asarray(detail / np.sqrt(_blurred(detail**2, 2, side) + 1))
 
 
 def _texture_of(planes: Planes) -> Planes:
@@ -111,7 +111,7 @@ def _positions(side: int) -> NDArray[np.float64]:
 def _blurred(planes: Planes, sigma: float, side: int = SIDE) -> Planes:
     """Apply a Gaussian filter, and shrink to `side` pixels, by one matrix product for each axis."""
     matrix = _blurring(planes.shape[-1], sigma, side)
-    return matrix @ planes @ matrix.T
+    return np.asarray(matrix @ planes @ matrix.T)
 
 
 @cache
