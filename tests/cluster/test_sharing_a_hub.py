@@ -173,8 +173,10 @@ def test_only_a_new_namespace_gets_a_pod_security_level_and_the_doctor_names_the
     def refuses_privileges(namespace):
         accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
         wait_until("the default account", lambda: names(federation.hub, accounts))
-        pod = ("run", "root", "--image=none", "--privileged", "--dry-run=server", "-n", namespace)
-        return "violates PodSecurity" in run_kubectl(federation.hub, *pod).stderr
+        sees_node = '--overrides={"spec": {"hostPID": true}}'
+        done = run_kubectl(federation.hub, "run", "spy", "--image=none", sees_node, "--dry-run=server", "-n", namespace)
+        assert done.returncode == 0 or "violates PodSecurity" in done.stderr, done.stderr
+        return done.returncode != 0
 
     release.install(
         "--set", f"researchNamespaces={{{old}}}", chart=releases.unpacked("6db2e44b") / "charts/fedward-hub"
