@@ -7,11 +7,19 @@ from pathlib import Path
 
 import pytest
 from hack import releases
-from hack.releases import FEDWARD, ROOT, VERSIONS
+from hack.releases import FEDWARD, RELEASES, ROOT, VERSIONS
 
 __all__ = [
-    *("FEDWARD", "RELEASES", "ROOT", "VERSIONS"),
-    *("each_since", "environment", "run_command", "run_python", "since", "unpacked"),
+    "FEDWARD",
+    "RELEASES",
+    "ROOT",
+    "VERSIONS",
+    "each_since",
+    "environment",
+    "run_command",
+    "run_python",
+    "since",
+    "unpacked",
 ]
 
 
