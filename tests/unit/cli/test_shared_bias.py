@@ -13,6 +13,7 @@ from fedward_protocol.scores.summaries import Summaries
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 def test_the_interval_within_sites_covers_the_auc_of_narrow_probabilities():
     random = np.random.default_rng(0)
     labels = (np.arange(125) < 25).astype(float)

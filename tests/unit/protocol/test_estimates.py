@@ -74,6 +74,7 @@ LEAST_COVERAGE = {
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", POPULATIONS)
 def test_intervals_cover_the_true_mean(random, kind):
     draw, truth = POPULATIONS[kind]
@@ -83,6 +84,7 @@ def test_intervals_cover_the_true_mean(random, kind):
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 def test_intervals_cover_unlike_sites_with_several_cases_per_patient(random):
     def site(count, mean):
         patients = np.repeat(np.arange(count), random.integers(1, 7, count))
@@ -102,6 +104,7 @@ def cases(random, positives, negatives, distance=1.0, each=1):
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.parametrize(("positives", "distance", "each"), [(8, 1, 1), (50, 1, 1), (30, 3, 1), (15, 1, 6)])
 def test_intervals_cover_the_true_auc_and_sensitivity(random, positives, distance, each):
     drawn = (cases(random, positives, 2 * positives, distance, each) for _ in range(300))
@@ -111,6 +114,7 @@ def test_intervals_cover_the_true_auc_and_sensitivity(random, positives, distanc
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 def test_the_paired_auc_covers_the_true_difference(random):
     intervals = []
     for _ in range(500):

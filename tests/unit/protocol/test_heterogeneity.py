@@ -36,6 +36,7 @@ def test_the_auc_of_a_single_positive_patient_is_not_compared():
 
 @pytest.mark.parametrize(("skills", "least", "most"), [((1, 1, 1), 0.01, 0.09), ((0, 1, 2), 0.9, 1)])
 @pytest.mark.extended
+@pytest.mark.thorough
 def test_q_of_aucs_is_large_by_chance_as_rarely_as_chi_squared(skills, least, most):
     random = np.random.default_rng(0)
     labels = [np.arange(size) < positives for positives, size in ((20, 50), (12, 40), (25, 45))]

@@ -54,6 +54,7 @@ def test_without_noise_the_scores_are_scikit_learns_with_each_patient_once():
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("positives", "negatives", "distance", "scale", "deviation"),
     [(50, 80, 1.3, 1, 1.04), (25, 400, 2.5, 2, 1.04), (150, 150, 0.5, 1, 6.5), (200, 200, 1.3, 0.05, 0.6)],
@@ -74,6 +75,7 @@ def test_the_intervals_of_a_classifier_cover_sampling_and_noise(positives, negat
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.parametrize(("patients", "deviation", "entries"), [(20, 0.6, 3), (60, 2, 3), (300, 0.1, 3), (60, 1, 2)])
 def test_the_interval_of_a_mean_covers_sampling_and_noise(patients, deviation, entries):
     random = np.random.default_rng(4)
