@@ -18,9 +18,13 @@ from fedward_cli.cluster.sites import invite
 
 pytestmark = pytest.mark.cluster
 
-README = (helm.ROOT / "README.md").read_text(encoding="utf-8").replace("\\\n", "")
-HUB, SITE = map(shlex.split, re.findall(r"^helm (install .*)", README, re.MULTILINE))
 PODS = "/api/v1/namespaces/fedward/pods"
+
+
+def installation_of(chart):
+    """Return helm's arguments in the README's first command that installs a chart."""
+    readme = (helm.ROOT / "README.md").read_text(encoding="utf-8").replace("\\\n", "")
+    return shlex.split(re.findall(rf"^helm (install \S+ charts/fedward-{chart} .*)", readme, re.MULTILINE)[0])
 
 
 @pytest.fixture
@@ -55,7 +59,7 @@ def run_program_of(pod, plane):
 @pytest.mark.parametrize("binary", ["helm3", "helm"])
 def test_a_site_is_installed_with_its_policy_and_a_hub_beside_it(plane, binary):
     with ThreadPoolExecutor() as pool:
-        installing = pool.submit(helm.run, *SITE, binary=binary)
+        installing = pool.submit(helm.run, *installation_of("site"), binary=binary)
         wait_until("the hook's pod", lambda: installing.result() if installing.done() else names(plane, PODS))
         (pod,) = plane.request("GET", PODS)["items"]
         run_program_of(pod, plane)
@@ -68,7 +72,7 @@ def test_a_site_is_installed_with_its_policy_and_a_hub_beside_it(plane, binary):
     applying = [each for each in policies if each["spec"]["podSelector"]["matchLabels"].items() <= labels]
     assert [each["metadata"]["name"] for each in applying] == ["fedward-site-check"]
 
-    helm.run(*HUB, binary=binary)
+    helm.run(*installation_of("hub"), binary=binary)
     assert len(names(plane, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")) == 4
 
 
@@ -77,12 +81,12 @@ def test_sites_share_the_definitions_of_a_new_hub_unless_these_are_older(plane, 
     # In place of the controller manager.
     kubectl(["create", "configmap", "kube-root-ca.crt", "-n", "fedward", f"--from-file=ca.crt={plane.authority.ca}"])
 
-    helm.run(*HUB)
+    helm.run(*installation_of("hub"))
     (tmp_path / "north.yaml").write_text(invite("north", "fedward", run=kubectl).values())
-    helm.run(*SITE)
-    helm.run(*SITE, "--namespace=south", "--set=site=south", binary="helm3")
+    helm.run(*installation_of("site"))
+    helm.run(*installation_of("site"), "--namespace=south", "--set=site=south", binary="helm3")
     assert names(plane, f"{GROUP}/sitepolicies") == ["north", "south"]
 
     kubectl(["label", "crd", "sitepolicies.fedward.io", "app.kubernetes.io/version=0.1.0", "--overwrite"])
     with pytest.raises(helm.HelmError, match=r"the release fedward in the namespace fedward, .* 0\.1\.0"):
-        helm.run("upgrade", *SITE[1:])
+        helm.run("upgrade", *installation_of("site")[1:])

@@ -26,10 +26,16 @@ from fedward_protocol.datasets.inspection import Inspection, Report
 
 pytestmark = pytest.mark.cluster
 
-POLICY = yaml.safe_load(yaml_blocks("how-to/hospital-admin.md", "Policy")[0])["policy"]
-JOB = next(yaml.safe_load(block) for block in yaml_blocks("../README.md") if "kind: FederatedJob" in block)
 SYSTEM = ("system-1", "system-2")
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+
+
+def documented_policy():
+    return yaml.safe_load(yaml_blocks("how-to/hospital-admin.md", "Policy")[0])["policy"]
+
+
+def documented_job():
+    return next(yaml.safe_load(block) for block in yaml_blocks("../README.md") if "kind: FederatedJob" in block)
 
 
 class Cluster:
@@ -47,8 +53,8 @@ class Cluster:
         add_node(self.plane, "control-plane", "a", "system", taints=[CONTROL_PLANE])
         for name in SYSTEM:
             add_node(self.plane, name, "a", "system")
-        dataset = POLICY["datasets"][0] | {"namespaces": [federation.namespace], "until": "2999-12-31"}
-        self.site = federation.invite("north", POLICY | {"datasets": [dataset]})
+        dataset = documented_policy()["datasets"][0] | {"namespaces": [federation.namespace], "until": "2999-12-31"}
+        self.site = federation.invite("north", documented_policy() | {"datasets": [dataset]})
         claim = dataset["volume"]["persistentVolumeClaim"]["claimName"]
         add_disk(self.plane, self.site, claim, "b")
         claims = f"/api/v1/namespaces/{self.site}/persistentvolumeclaims"
@@ -77,8 +83,8 @@ class Cluster:
 
     def submit(self, name, **changes):
         add_disk(self.plane, self.federation.namespace, f"{name}-aggregator", "a")
-        spec = JOB["spec"] | {"sites": {"names": [self.site]}} | changes
-        make(self.plane, self.jobs, JOB | {"metadata": {"name": name}, "spec": spec})
+        spec = documented_job()["spec"] | {"sites": {"names": [self.site]}} | changes
+        make(self.plane, self.jobs, documented_job() | {"metadata": {"name": name}, "spec": spec})
 
     def start(self, name, **changes):
         self.submit(name, **changes)
@@ -132,7 +138,9 @@ class Cluster:
         wait_until("no pods", lambda: not self.plane.request("GET", "/api/v1/pods")["items"])
         self.plane.request("DELETE", "/api/v1/nodes?labelSelector=pool!=system")
         self.taint_system([])
-        self.federation.change_policy(self.site, gpus=POLICY["gpus"], concurrency=1, nodeSelector={}, tolerations=[])
+        self.federation.change_policy(
+            self.site, gpus=documented_policy()["gpus"], concurrency=1, nodeSelector={}, tolerations=[]
+        )
 
 
 @pytest.fixture(scope="module")
@@ -220,7 +228,7 @@ def test_a_continued_job_releases_the_earlier_disk_and_outlives_it(cluster):
     end_pod(cluster.plane, base, 0)
     federation.wait_for("base", "Completed", "True")
 
-    continued = {"model": JOB["spec"]["model"] | {"initial": {"job": "base"}}, "backoffLimit": 0}
+    continued = {"model": documented_job()["spec"]["model"] | {"initial": {"job": "base"}}, "backoffLimit": 0}
     cluster.submit("tune-a", **continued)
     cluster.kubectl(["cordon", cluster.running("aggregator", "tune-a")["spec"]["nodeName"]])
     cluster.submit("tune-b", **continued)
