@@ -33,7 +33,8 @@ def running(federation, pausing, request):
         pause.touch()
     try:
         federation.apply(name, **{"rounds": ROUNDS, "model": pausing} | getattr(request, "param", {}))
-        federation.wait_for_round(name, 2)
+        status = federation.wait_for_round(name, 2)
+        assert not ended(status), status
         yield federation, name
     finally:
         resume(federation)
@@ -96,7 +97,9 @@ SECURE = {"aggregation": {"algorithm": "FedAvg", "secure": True}, "rounds": ROUN
 def test_a_job_completes_after_losing_a_component(running, part, how):
     federation, name = running
     cluster, namespace, component = parts(federation)[part]
-    (lost,) = pods(cluster, namespace, component)
+    (lost,) = wait_until(
+        "the last job's pod is gone", lambda: pods(cluster, namespace, component), is_it=lambda found: len(found) == 1
+    )
     how(cluster, namespace, component)
     started = time.monotonic()
     wait_until("it is replaced", lambda: has_successor(cluster, lost))
@@ -234,7 +237,9 @@ def test_a_job_completes_after_helm_has_changed_an_annotation_in_all_charts(runn
     completes(federation, name)
 
 
+@pytest.mark.parametrize("running", [{"rounds": ROUNDS | {"quorum": 3}}], indirect=True)
 def test_a_job_completes_after_a_certificate_expired(running):
+    """The job needs all sites, or the other two would complete it before the certificate is renewed."""
     federation, name = running
     hospital = federation.hospital
     scale = ("scale", "-n", "north", "deployment/fedward-site-operator")
