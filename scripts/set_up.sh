@@ -2,7 +2,7 @@
 # Create or repair a virtual environment, and install the locked requirements into it: set_up.sh VENV cli|demo|dev
 # Print which build of torch it has: set_up.sh VENV torch
 #
-# PYTHON       the interpreter of a new environment; the default is the first supported one on the PATH
+# PYTHON       the interpreter of a new environment; the default is a supported one, if possible an optimised build
 # TORCH_BUILD  default, cpu or cuda12; without it, the installed build stays
 # TORCH_INDEX  a mirror of PyTorch's index for cpu or cuda12
 # COMPILE      an option for uv that compiles bytecode
@@ -30,21 +30,39 @@ is_for_intel_mac = sys.platform == 'darwin' and platform.machine() != 'arm64'
 sys.exit(not has_version or not is_usual_build or is_for_intel_mac)" 2>/dev/null
 }
 
+# Succeed if an interpreter was built with profile-guided optimisation. Without it, imports take a third longer.
+# The distributions optimise theirs, although Debian's does not record that.
+is_optimised() {
+  "$1" -c "
+import sys, sysconfig
+options = sysconfig.get_config_var('CONFIG_ARGS') or ''
+sys.exit(sys.base_prefix != '/usr' and '--enable-optimizations' not in options)"
+}
+
 # Print the path of a supported interpreter that lies outside any virtual environment.
 find_python() {
   if [ -n "${PYTHON:-}" ]; then
     set -- "$PYTHON"
   else
     # shellcheck disable=SC2046
-    set -- python3 $(seq -f python3.%g "$newest" -1 "$oldest") python
+    set -- python3 $(seq -f python3.%g "$newest" -1 "$oldest") python /usr/bin/python3
   fi
   remedy="Install one, or name it: make PYTHON=/path/to/python3.$newest"
+  fallback=
   for candidate; do
     is_supported "$candidate" || continue
-    "$candidate" -c 'import ensurepip, os, sys; print(os.path.realpath(sys._base_executable))' 2>/dev/null && return
-    remedy="$candidate cannot create environments; on Debian and Ubuntu, install ${candidate##*/}-venv"
+    if ! found=$("$candidate" -c 'import ensurepip, os, sys; print(os.path.realpath(sys._base_executable))' 2>/dev/null); then
+      remedy="$candidate cannot create environments; on Debian and Ubuntu, install ${candidate##*/}-venv"
+    elif is_optimised "$candidate"; then
+      echo "$found"
+      return
+    else
+      fallback=${fallback:-$found}
+    fi
   done
-  fail "Fedward needs Python 3.$oldest to 3.$newest (not free-threaded; on a Mac, for arm64), and has tried: $*. $remedy"
+  [ -n "$fallback" ] ||
+    fail "Fedward needs Python 3.$oldest to 3.$newest (not free-threaded; on a Mac, for arm64), and has tried: $*. $remedy"
+  echo "$fallback"
 }
 
 installed_version() {

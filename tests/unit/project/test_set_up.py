@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -96,6 +97,33 @@ def make(tmp_path):
 def test_a_wrong_setting_is_refused_before_anything_is_created(setting, remedy, make, tmp_path):
     assert remedy in make(setting, fails=True)
     assert not (tmp_path / ".venv").exists()
+
+
+BUILD = """
+import sys, sysconfig
+sys.base_prefix, sys._base_executable = {prefix!r}, {path!r}
+sysconfig.get_config_vars()["CONFIG_ARGS"] = {options!r}
+"""
+
+
+def write_python(path, prefix, options):
+    """Write a Python that reports this build, and that fails with its name when it should create an environment."""
+    build = shlex.quote(BUILD.format(prefix=prefix, path=str(path), options=options))
+    write_program(path, f'[ "$1" = -c ] && exec "{sys.executable}" -S -c {build}"$2"\necho "<{path.name}>"; exit 1')
+
+
+@pytest.mark.parametrize(
+    ("prefix", "options", "named", "chosen"),
+    [
+        ("/opt", "'--enable-optimizations'", "", "python3.14"),
+        ("/usr", "", "", "python3.14"),
+        ("/usr", "", "python3", "python3"),
+    ],
+)
+def test_an_optimised_python_is_preferred_unless_another_is_named(prefix, options, named, chosen, make, tmp_path):
+    write_python(tmp_path / "bin/python3", "/opt", "'--enable-shared'")
+    write_python(tmp_path / "bin/python3.14", prefix, options)
+    assert f"<{chosen}>" in make(f"PYTHON={named}", fails=True)
 
 
 @pytest.mark.extended
