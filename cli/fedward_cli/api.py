@@ -123,12 +123,14 @@ class Comparison:
         scores: a score for each variant on all test patients, followed by those on each site's own.
         runs: the completed runs, by the name of their variant and their seed.
         warnings: the warnings of these runs, and why a run or a case is missing from the scores.
+        healthy: the false alarms of the splits and sites that have no score, because nothing is drawn there.
     """
 
     folder: Path
     scores: tuple[ComparedScore, ...] = field(repr=False)
     runs: Mapping[tuple[str, int], Run] = field(repr=False)
     warnings: tuple[str, ...] = ()
+    healthy: tuple[ComparedScore, ...] = field(default=(), repr=False)
 
     @property
     def report(self) -> Path:
@@ -137,7 +139,8 @@ class Comparison:
 
     def __str__(self) -> str:
         counts_cases = any(run.result.counted == "case" for run in self.runs.values())
-        return "\n".join(summary_lines(tables_of(self.scores, "case" if counts_cases else "patient"))).strip()
+        tables = tables_of((*self.scores, *self.healthy), "case" if counts_cases else "patient")
+        return "\n".join(summary_lines(tables)).strip()
 
 
 class ComparisonFailedError(RuntimeError):
@@ -303,6 +306,7 @@ def compare(
     comparison = Comparison(
         folder=folder,
         scores=paired.scores,
+        healthy=paired.healthy,
         runs={(each.variant, each.result.seed): Run(each.folder, each.result) for each in outcome.completed},
         warnings=(*compared.warnings, *paired.warnings, *notes_on(paired)),
     )

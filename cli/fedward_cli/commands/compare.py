@@ -106,7 +106,7 @@ def compare(
     outcome, paired = compared.outcome, compared.paired
     for warning in (*compared.warnings, *paired.warnings):
         warn(f"warning: {warning}")
-    for line in (*summary_lines(tables_of(paired.scores, paired.counted)), *notes_on(paired)):
+    for line in (*summary_lines(tables_of(paired.shown, paired.counted)), *notes_on(paired)):
         typer.echo(printable(line))
     for training, cause in outcome.failures.items():
         warn(f"error: {training}: {cause}")

@@ -33,6 +33,13 @@ class Baselines(Record):
     """All these models and the federation's on the same patients. Releases before 0.7.0 recorded none."""
     warnings: tuple[str, ...] = ()
     """Why a baseline or a case is missing from `scores`."""
+    healthy: tuple[ComparedScore, ...] = ()
+    """The false alarms of the splits and sites that have no score, because nothing is drawn there."""
+
+    @property
+    def shown(self) -> tuple[ComparedScore, ...]:
+        """The rows of the tables that people read."""
+        return (*self.scores, *self.healthy)
 
     @property
     def are_selected(self) -> bool:

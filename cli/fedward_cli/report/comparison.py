@@ -64,7 +64,7 @@ class Comparison:
     def paired(self) -> list[SplitTables]:
         """Return each run's difference from the first, if all are local runs that have scored the same cases."""
         is_paired = self._paired.has_same_cases and self._paired.is_complete
-        return list(tables_of(self._paired.scores, self._paired.counted)) if is_paired else []
+        return list(tables_of(self._paired.shown, self._paired.counted)) if is_paired else []
 
     def scores(self) -> Table:
         """Return a table of the overall scores, with a column for each run and a row for each split and metric.

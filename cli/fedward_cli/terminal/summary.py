@@ -63,7 +63,7 @@ def scores(result: Result, folder: Path) -> Iterator[str]:
     if not board:
         yield "No site reported a score of this model."
     if baselines := read_baselines(folder):
-        yield from summary_lines(baseline_tables(baselines.scores, result))
+        yield from summary_lines(baseline_tables(baselines.shown, result))
         yield from (f"warning: {each}" for each in baselines.warnings)
 
 

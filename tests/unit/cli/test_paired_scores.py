@@ -140,6 +140,11 @@ def test_a_programs_false_alarms_get_a_column(tmp_path):
     assert (columns["false alarms"], paired.warnings) == (("0 %", "50 %"), [])
 
 
+def test_a_programs_own_count_of_false_alarms_is_not_shown_as_a_share(tmp_path):
+    paired = compare(tmp_path, [1, 2, 3], [2, 2, 5], "false_alarms")
+    assert [(each.value, each.secondary) for each in paired.scores] == [(2, None), (3, None)]
+
+
 def test_a_program_that_skips_empty_labels_is_not_said_to_have_no_false_alarms(tmp_path):
     paired = compare(tmp_path, [0.7, 0, NAN], [0.9, 0, NAN])
     assert ([each.secondary for each in paired.scores], paired.warnings) == ([None, None], [])
@@ -157,7 +162,23 @@ def test_a_case_whose_label_cannot_be_inferred_is_treated_alike_and_reported(tmp
 
 def test_healthy_patients_alone_are_compared_by_their_false_alarms(tmp_path):
     paired = compare(tmp_path, [NAN] * 4, [0, NAN, NAN, NAN], segmentation=Segmentation(regions=("a",)))
-    assert [(each.metric, each.value) for each in paired.scores] == [("false_alarms", 0), ("false_alarms", 0.25)]
+    assert (paired.scores, paired.is_complete) == ((), True)
+    assert [(each.metric, each.value) for each in paired.healthy] == [("false_alarms", 0), ("false_alarms", 0.25)]
+    (tables,) = tables_of(paired.shown, "patient")
+    assert [row[1][:5] for row in tables.overall.rows] == ["0.000", "0.250"]
+
+
+def test_the_csv_has_the_rows_of_version_0_7_and_begins_with_its_columns(tmp_path):
+    paired = compare(tmp_path, [0.7, 0.8, 0.9, NAN, NAN], [0.9, 0.9, 0.9, 0, NAN])
+    write_scores(tmp_path / "scores.csv", paired.scores)
+    lines = (tmp_path / "scores.csv").read_text("utf-8-sig").splitlines()
+    released = "variant,title,split,site,metric,value,reference,difference,low,high,patients,steps,cpu_seconds,seed_0"
+    assert lines[0].startswith(released)
+    columns = ("variant", "metric", "secondary_metric", "secondary_value", "secondary_patients")
+    assert [[row[name] for name in columns] for row in csv.DictReader(lines)] == [
+        ["first", "dice", "false_alarms", "0.0", "2"],
+        ["second", "dice", "false_alarms", "0.5", "2"],
+    ]
 
 
 def test_a_region_that_a_site_does_not_draw_has_no_false_alarms(tmp_path):
@@ -187,10 +208,10 @@ def test_classifiers_have_the_accuracy_of_their_decision_rule_beside_the_auc(tmp
     paired, drawn = classifiers(tmp_path, counts, threshold)
     write_scores(tmp_path / "scores.csv", paired.scores)
     rows = list(csv.DictReader((tmp_path / "scores.csv").read_text("utf-8-sig").splitlines()))
-    for score, (labels, probabilities) in zip(paired.scores, drawn, strict=True):
+    for score, row, (labels, probabilities) in zip(paired.scores, rows, drawn, strict=True):
         called = probabilities >= threshold if threshold else probabilities.argmax(axis=1)
         auc = roc_auc_score(labels, probabilities, multi_class="ovr")
-        written = {row["metric"]: float(row["value"]) for row in rows if row["variant"] == score.variant}
+        written = {row["metric"]: float(row["value"]), row["secondary_metric"]: float(row["secondary_value"])}
         assert written == pytest.approx({"auc": auc, "accuracy": accuracy_score(labels, called)})
         assert score.value_low < auc < score.value_high
         wilson = stats.binomtest(sum(called == labels), len(labels)).proportion_ci(method="wilson")

@@ -44,6 +44,7 @@ def add_baselines(job: JobFile, out: Path, result: Result, run: Run, new_view: C
         local={str(sites[each.variant]): _record(each) for each in outcome.completed if each.variant != POOLED},
         central=next((_record(each) for each in outcome.completed if each.variant == POOLED), None),
         scores=paired.scores,
+        healthy=paired.healthy,
         warnings=(*(f"The baseline {name} has failed." for name in outcome.failures), *paired.warnings),
     )
     write_record(out / BASELINES, baselines)

@@ -34,7 +34,7 @@ def write_comparison(
     """
     from fedward_cli.local.compare import figures  # slow, and only the extra `node` has Matplotlib
 
-    splits = list(tables_of(paired.scores, paired.counted))
+    splits = list(tables_of(paired.shown, paired.counted))
     curves = figures.curves_of(paired)
     drawn = {tables.split: figures.draw_scores(paired, tables) for tables in splits}
     pictures = {str(name): picture for name, picture in drawn.items()}

@@ -56,6 +56,8 @@ class PairedScores:
         metric: the score that is compared, which is the main one of the reference.
         warnings: why runs or cases are left out.
         scores: a score for each split and variant, followed by those of each site's own patients.
+        healthy: the false alarms of the splits and sites that lack `metric`, because nothing is drawn there.
+        shown: both kinds of rows, for the tables that people read.
     """
 
     def __init__(self, runs: Sequence[Trained], reference: str) -> None:
@@ -70,7 +72,9 @@ class PairedScores:
         self._common = self._common_cases()
         self.metric = self._metric()
         self._values = self._covered_values()
-        self.scores = tuple(self._scores())
+        self.shown = tuple(self._scores())
+        self.scores = tuple(each for each in self.shown if each.metric == self.metric)
+        self.healthy = tuple(each for each in self.shown if each.metric != self.metric)
 
     @property
     def has_same_cases(self) -> bool:
@@ -80,7 +84,7 @@ class PairedScores:
     @property
     def is_complete(self) -> bool:
         """Whether each given run has a score."""
-        scored = {(each.variant, seed) for each in self.scores for seed in each.seeds}
+        scored = {(each.variant, seed) for each in self.shown for seed in each.seeds}
         return len(scored) == len(self._cases)
 
     @property
@@ -175,7 +179,8 @@ class PairedScores:
 
     def _scores_on(self, keys: Sequence[CaseKey], split: Split, site: str) -> Iterator[ComparedScore]:
         main = self._rows(self.metric, keys, split, site)
-        secondary = self._rows(ACCURACY if self._is_auc else FALSE_ALARMS, keys, split, site)
+        other = ACCURACY if self._is_auc else FALSE_ALARMS
+        secondary = self._rows(other, keys, split, site) if other != self.metric else {}  # a program may use that name
         if secondary and not self._is_auc and self._values[self.metric].keys().isdisjoint(keys):
             yield from secondary.values()  # all these patients are healthy
             return

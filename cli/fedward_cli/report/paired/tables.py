@@ -30,7 +30,8 @@ _OPTIMISTIC = (
     "Add --test-fraction in a new run to compare on test patients."
 )
 _AFTER_SEEDS = ("value_low", "value_high")
-"""These columns come last, so that those of version 0.7 keep their positions."""
+"""These columns follow the seeds, so that those of version 0.7 keep their positions."""
+_OF_SECONDARY = ("metric", "value", "value_low", "value_high", "difference", "low", "high", "patients")
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,8 +89,9 @@ def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
     shown = [each for score in scores for each in (score, score.secondary) if each and not each.rare_classes]
     if few := [each for each in shown if each.patients < FEWEST_PATIENTS]:
         yield f"There is no interval for {_title(few[0])}, which has fewer than {FEWEST_PATIENTS} {counted}s."
-    if any(each.difference is not None and each.low is None for each in shown if each not in few):
-        yield f"A difference has no interval if it is equal for all {counted}s."
+    if equal := [each for each in shown if each not in few and each.difference is not None and each.low is None]:
+        metrics = " or ".join(dict.fromkeys(map(_title, equal)))
+        yield f"A difference in {metrics} has no interval if it is equal for all {counted}s."
 
 
 def summary_lines(splits: Iterable[SplitTables]) -> Iterator[str]:
@@ -105,18 +107,24 @@ def summary_lines(splits: Iterable[SplitTables]) -> Iterator[str]:
 
 
 def write_scores(path: Path, scores: Sequence[ComparedScore]) -> None:
-    """Write the scores as CSV, unrounded, with a row for each metric and a column for each seed."""
+    """Write the scores as CSV, unrounded, with columns for each seed and for the secondary metric."""
     seeds = sorted({seed for score in scores for seed in score.seeds})
     left_out = ("seeds", "rare_classes", "secondary", *_AFTER_SEEDS)
     fields = [name for name in ComparedScore.model_fields if name not in left_out]
 
     def row(score: ComparedScore) -> list[object]:
         values = dict(score)
-        return [*map(values.get, fields), *map(score.seeds.get, seeds), *map(values.get, _AFTER_SEEDS)]
+        secondary = dict(score.secondary) if score.secondary else {}
+        return [
+            *map(values.get, fields),
+            *map(score.seeds.get, seeds),
+            *map(values.get, _AFTER_SEEDS),
+            *map(secondary.get, _OF_SECONDARY),
+        ]
 
-    # The main metric comes last, so that a script which collects the rows by variant still ends up with it.
-    ordered = [*(score.secondary for score in scores if score.secondary), *scores]
-    write_csv(path, [*fields, *(f"seed_{seed}" for seed in seeds), *_AFTER_SEEDS], map(row, ordered))
+    of_seeds = [f"seed_{seed}" for seed in seeds]
+    of_secondary = [f"secondary_{name}" for name in _OF_SECONDARY]
+    write_csv(path, [*fields, *of_seeds, *_AFTER_SEEDS, *of_secondary], map(row, scores))
 
 
 def notes_on(paired: PairedScores) -> Iterator[str]:
