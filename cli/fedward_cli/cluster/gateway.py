@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, find, kubectl, listed, piped, within
-from fedward_operator import naming
+from fedward_operator import conditions, naming
 from fedward_operator.api.policy import Budget
+from fedward_operator.manifests import Manifest
 from fedward_protocol.datasets.cohort import KEY_FILE
 from fedward_protocol.privacy.composition import JobLoss
 
@@ -22,6 +23,10 @@ _SEND_LOG = (
     "    for path in sorted(glob.glob('/audit/*.jsonl')): tar.add(path, os.path.basename(path))"
 )
 """A program that streams the audit log as a tar archive. It is inline, so that a gateway of any release can run it."""
+
+
+class LedgerDoubtfulError(ClusterError):
+    """The gateway's privacy ledger may show less than was spent; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +51,26 @@ class JobLosses:
 
 def find_gateway(namespace: str | None, run: Kubectl = kubectl) -> str | None:
     """Return the name of the running gateway pod, even if it is not ready, as when its certificate has expired."""
+    pod = _running_pod(namespace, run)
+    return str(pod["metadata"]["name"]) if pod else None
+
+
+def doubt_about_records(namespace: str | None) -> str | None:
+    """Return why the gateway's ledger and cohorts may show less than has happened; None if nothing suggests that.
+
+    A gateway that has lost its volumes, or was restored and not settled, still answers questions. But it is not ready.
+    """
+    pod = _running_pod(namespace, kubectl)
+    ready = conditions.find(pod["status"].get("conditions") or (), "Ready") if pod else None
+    if ready is None or ready["status"] == "True":
+        return None
+    return "the gateway is not ready, so its records may be incomplete; fedward audit status says why"
+
+
+def _running_pod(namespace: str | None, run: Kubectl) -> Manifest | None:
     for pod in listed(run, "pods", "-l", f"{naming.LABEL_COMPONENT}=gateway", *within(namespace)):
         if pod["status"].get("phase") == "Running" and "deletionTimestamp" not in pod["metadata"]:
-            return str(pod["metadata"]["name"])
+            return pod
     return None
 
 
@@ -71,7 +93,14 @@ def copy_log(namespace: str | None, out: Path) -> None:
 
 
 def spent(namespace: str | None, dataset: str, budget: Budget | None, same_patients: Sequence[str] = ()) -> Spent:
-    """Return the ε that a data set and the data sets in `same_patients` have spent together."""
+    """Return the ε that a data set and the data sets in `same_patients` have spent together.
+
+    Raises:
+        LedgerDoubtfulError: the ledger may show too little.
+        ClusterError: the gateway cannot be asked.
+    """
+    if doubt := doubt_about_records(namespace):
+        raise LedgerDoubtfulError(doubt)
     delta = ("--delta", str(budget.delta)) if budget else ()
     return Spent(**ask(namespace, "spent", dataset, *same_patients, *delta))
 

@@ -79,6 +79,8 @@ def unlimited_sums(subject: Subject, account: Account) -> Iterator[str]:
 def problems(subject: Subject, account: Account) -> Iterator[str]:
     """Yield a warning if a privacy budget of the site may stop the job, or allows too large a δ to protect anyone."""
     privacy, spent = account.privacy, subject.spent
+    if subject.ledger_doubt:
+        yield f"The ε that is already spent is not known: {subject.ledger_doubt}."
     for budget in (privacy.budget, privacy.patient_budget):
         if budget and budget.delta > MEANINGFUL_DELTA:
             yield f"Your budget allows δ = {budget.delta:g}. Above {MEANINGFUL_DELTA:g}, its ε is no guarantee."

@@ -97,6 +97,8 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     """
     key = gateway.cohort_key(namespace)
     answer = Answer()
+    if doubt := gateway.doubt_about_records(namespace):
+        answer.obstacles.append(doubt)
     uses = answer.add_uses(gateway.ask(namespace, "patient", pseudonym(key, name)), key)
 
     def ask_for_copies(*options: str) -> Any:

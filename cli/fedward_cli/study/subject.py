@@ -52,6 +52,7 @@ class Subject:
         is_network_unknown: The job is at a hospital whose report on its network policies is missing.
         job_losses: What jobs have spent and reserved of the patients' budget, if there is one and that is known.
         backoff_limit: How often a failed trainer is restarted.
+        ledger_doubt: Why the gateway's ledger may show too little. `spent` is then None.
     """
 
     plan: Plan
@@ -72,6 +73,7 @@ class Subject:
     job_losses: gateway.JobLosses | None = None
     pod_template: PodTemplate = field(default_factory=PodTemplate)
     backoff_limit: int | None = None
+    ledger_doubt: str | None = None
 
 
 def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
@@ -91,6 +93,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
     policy, inspected, isolated = _read_policy(namespace, spec.dataset, run)
     admitted = conditions.find((found.get("status") or {}).get("conditions") or (), "Admitted") or {}
     is_rejected = admitted.get("status") == "False" and find_refusal(view_site_job(cast(SiteJobDict, found))) is None
+    spent, ledger_doubt = _read_spent(namespace, spec.dataset, policy)
     return Subject(
         plan=plan,
         site=spec.site,
@@ -101,13 +104,14 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         digest=approval_digest(spec),
         objection=admitted.get("message") if is_rejected else None,
         inspected=inspected,
-        spent=_read_spent(namespace, spec.dataset, policy),
+        spent=spent,
+        ledger_doubt=ledger_doubt,
         approved_before=tuple(_approved_before(found, run)),
         open_network=isolated["message"] if isolated and isolated["status"] == "False" else None,
         is_network_unknown=isolated is None,
         pod_template=spec.pod_template,
         backoff_limit=spec.backoff_limit,
-        job_losses=_read_job_losses(namespace, spec.dataset, policy),
+        job_losses=_read_job_losses(namespace, spec.dataset, policy) if spent else None,
     )
 
 
@@ -226,13 +230,16 @@ def _read_policy(
         return None, None, None
 
 
-def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> gateway.Spent | None:
+def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> tuple[gateway.Spent | None, str | None]:
+    """Return what a data set has spent, if that is known, and any reason to doubt the gateway's ledger."""
     if policy is None:
-        return None
+        return None, None
     try:
-        return gateway.spent(namespace, dataset, policy.privacy.budget, policy.same_patients(dataset))
+        return gateway.spent(namespace, dataset, policy.privacy.budget, policy.same_patients(dataset)), None
+    except gateway.LedgerDoubtfulError as error:
+        return None, str(error)
     except ClusterError:
-        return None
+        return None, None
 
 
 def _read_job_losses(namespace: str, dataset: str, policy: SitePolicySpec | None) -> gateway.JobLosses | None:

@@ -75,9 +75,15 @@ class Policies:
         offered = self.offered()
         if offered is not None and token.dataset not in offered:
             raise RefusedError(Reason.AUDIT_FAILED, f"no recorded policy has the data set {token.dataset} yet")
+        if doubt := self.doubt_about({token.dataset, *token.same_patients}):
+            raise RefusedError(Reason.AUDIT_FAILED, doubt)
+
+    def doubt_about(self, datasets: set[str]) -> str | None:
+        """Explain that one of these data sets may have spent budget under an earlier name; None if none may."""
         for name, others in self.removed().items():
-            if {token.dataset, *token.same_patients}.intersection(others):
-                raise RefusedError(Reason.AUDIT_FAILED, explain_removal(name, others))
+            if datasets.intersection(others):
+                return explain_removal(name, others)
+        return None
 
     def remember(self, names: Iterable[str]) -> None:
         """Record data set names that only a lost ledger knew, as if they had been added before all current data sets.

@@ -15,6 +15,7 @@ from fedward_node.gateway.accounting import DEFAULT_DELTA
 from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.erasure import Holdings, PendingRecords, StoredJob
 from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.policies import Policies
 from fedward_protocol.datasets.erasure import Cause, Selection
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
@@ -157,6 +158,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             other_jobs=chosen.job,
         )
         json.dump(found, sys.stdout)
+    elif doubt := Policies(chosen.state).doubt_about({chosen.dataset, *chosen.same_patients}):
+        sys.stderr.write(f"{doubt}\n")
+        return 1
     elif chosen.question == "losses":
         json.dump(losses_of(chosen.state, chosen.dataset, chosen.same_patients), sys.stdout)
     else:
