@@ -11,7 +11,7 @@ from hack.federation.helm import CHARTS, VALUES, HelmError, cases, of_kind, rend
 pytestmark = pytest.mark.charts
 
 WRONG: list[tuple[str, dict[str, Any], str]] = [
-    ("hub", {"domain": ""}, "domain: name the federation, for example --set domain=fed.example.org"),
+    ("hub", {"domain": ""}, "domain: name the federation in your values file, for example fed.example.org"),
     ("site", {"site": ""}, "site: name the hospital"),
     ("site", {"federation": ""}, "federation: name the federation's domain"),
     ("site", {"hub": {"address": ""}}, "hub.address: name the hub's host:port"),

@@ -9,6 +9,11 @@ from tests import tutorials
 ADMIN, HOSPITALS, BACKUP = (f"how-to/{page}.md" for page in ("hub-admin", "add-a-hospital", "back-up-the-hub"))
 
 
+def write_hub_values(folder):
+    """Write the `hub.yaml` with which the manual installs a hub."""
+    (folder / "hub.yaml").write_text(*tutorials.yaml_blocks(ADMIN, "Run a hub"))
+
+
 def type_commands(federation, page, heading, only=slice(None), names=None, *, plane=None, namespace=None, answer="y"):
     """Run some commands of a section in the federation's folder, and return what they printed.
 

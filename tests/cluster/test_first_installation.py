@@ -12,6 +12,7 @@ from hack.federation.operators import GROUP, OPERATOR_MODULES, end_pod, make, na
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import PATIENCE_S, wait_until
+from tests.cluster.hub_pages import write_hub_values
 
 from fedward_cli.cluster.kubectl import kubectl
 from fedward_cli.cluster.sites import invite
@@ -35,6 +36,7 @@ def plane(tmp_path, monkeypatch):
     (tmp_path / "charts").symlink_to(helm.ROOT / "charts")
     (tmp_path / "data.yaml").symlink_to(helm.CHARTS["site"] / "examples/data.yaml")
     (tmp_path / "north.yaml").write_text((helm.VALUES / "site/defaults.yaml").read_text())
+    write_hub_values(tmp_path)
     plane = ControlPlane(binaries(), tmp_path / "plane", api_servers=3)
     monkeypatch.setenv("KUBECONFIG", str(plane.admin_kubeconfig))
     monkeypatch.setenv("PATH", str(binaries()), prepend=":")

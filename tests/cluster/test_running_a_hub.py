@@ -16,7 +16,7 @@ from hack.kube.certificates import ClusterAuthority
 from hack.kube.waiting import wait_until
 from hack.link import Link
 from tests.cluster.conftest import control_plane
-from tests.cluster.hub_pages import ADMIN, BACKUP, HOSPITALS, type_commands
+from tests.cluster.hub_pages import ADMIN, BACKUP, HOSPITALS, type_commands, write_hub_values
 from tests.tutorials import add_values, yaml_blocks
 
 pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
@@ -107,6 +107,7 @@ def federation(tmp_path):
 
 def install(releases):
     federation = releases.federation
+    write_hub_values(federation.folder)
     with ThreadPoolExecutor() as pool:
         typing = pool.submit(releases.at_hub, ADMIN, "Run a hub")
         pods = ("get", "pod", "fedward-hub-check", "-n", "fedward")

@@ -8,7 +8,7 @@ from hack.federation import helm
 from hack.federation.commands import environment, kubectl_of
 from hack.federation.operators import make
 from tests.cluster.conftest import control_plane
-from tests.cluster.hub_pages import ADMIN, HOSPITALS
+from tests.cluster.hub_pages import ADMIN, HOSPITALS, write_hub_values
 from tests.tutorials import add_values, commands, run, yaml_blocks
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
@@ -39,6 +39,7 @@ def admin(tmp_path_factory):
     (folder / "charts").symlink_to(helm.ROOT / "charts")
     (folder / "north.yaml").write_text((helm.VALUES / "site/defaults.yaml").read_text())
     (folder / "data.yaml").write_text(*yaml_blocks(JOINING, "Policy"))
+    write_hub_values(folder)
     with control_plane(folder / "cluster", "settings") as plane:
         schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
         versions = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
@@ -48,7 +49,7 @@ def admin(tmp_path_factory):
             definition = {"metadata": {"name": f"{names['plural']}.{spec['group']}"}, "spec": spec}
             make(plane, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
         admin = Administrator(plane, folder)
-        admin.type(*commands(ADMIN, "Run a hub")[:2], "kubectl wait --for=condition=Established crd --all")
+        admin.type(commands(ADMIN, "Run a hub")[0], "kubectl wait --for=condition=Established crd --all")
         admin.edit("data.yaml", *yaml_blocks(RESTORING, "Restore"))
         admin.type(*(each for each in commands(RESTORING, "Restore") if each.startswith("helm")))
         yield admin
@@ -89,8 +90,10 @@ def test_a_change_of_the_policy_undoes_no_earlier_procedure(admin):
 
 
 def test_a_change_at_the_hub_keeps_the_settings_of_its_installation(admin):
+    apply, recover = commands(ADMIN, "Change a setting")
+    admin.type("rm hub.yaml", recover)
     admin.edit("hub.yaml", yaml_blocks(ADMIN, "Change the hub's address")[1])
-    admin.type(*commands(ADMIN, "Change a setting"))
+    admin.type(apply)
 
     operator = admin.sees("deployment/fedward-hub-operator")
     for setting in ("hub.example.net", "registry.example.org/fedward", "--research-namespace=research"):

@@ -72,7 +72,6 @@ def federation(bare, mlflow):
     """The hub and three hospitals, installed and joined by the documented commands."""
     servers = ("--set", f"tracking.servers[0].ipBlock.cidr={CONSOLE}/32", "--set", f"tracking.ports={{{mlflow.port}}}")
     bare.install_hub("--set", f"researchNamespaces={{{RESEARCH}}},tracking.enabled=true", *servers)
-    bare.hub.kubectl("label", "namespace", "research", "pod-security.kubernetes.io/enforce=restricted")
 
     # North installs the definitions that south uses. West is in the other cluster.
     def join(*names):

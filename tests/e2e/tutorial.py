@@ -147,7 +147,7 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
 
     with (clone / "operator/Dockerfile").open("a") as dockerfile:
         dockerfile.write("COPY LICENSE /fixed\n")
-    (save,) = (each for each in tutorials.commands("how-to/hub-admin.md", "Run a hub") if "> hub.yaml" in each)
+    _, save = tutorials.commands("how-to/hub-admin.md", "Change a setting")
     pushed = tutorials.run([save, push_again, upgrade], clone, **environment)
     assert wait_for_operator(pushed) != first
 

@@ -1,5 +1,5 @@
 {{- define "fedward.domain" -}}
-{{- required "domain: name the federation, for example --set domain=fed.example.org" .Values.domain }}
+{{- required "domain: name the federation in your values file, for example fed.example.org" .Values.domain }}
 {{- end }}
 
 {{- define "fedward.address" -}}

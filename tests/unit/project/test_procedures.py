@@ -4,7 +4,6 @@ import ast
 import contextlib
 import functools
 import importlib
-import itertools
 import re
 import textwrap
 from collections import defaultdict
@@ -123,6 +122,5 @@ def test_an_exception_is_still_needed(page, heading):
 
 @pytest.mark.parametrize("page", pages())
 def test_no_procedure_sets_a_value_that_the_next_upgrade_would_drop(page):
-    for command, following in itertools.pairwise([*tutorials.commands(page), ""]):
-        if re.match("helm (install|upgrade) ", command) and "--set" in command:
-            assert re.match("helm get values .* > ", following), f"put the values into a file: {command}"
+    setting = [each for each in tutorials.commands(page) if each.startswith("helm ") and "--set" in each]
+    assert setting == [], "put the values into a file"
