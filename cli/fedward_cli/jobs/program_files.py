@@ -14,6 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.plan import Script
 from fedward_protocol.plan.model import INCLUDED_PATH
+from fedward_protocol.program_syntax import parse_source, syntax_nodes
 
 _ELSEWHERE = "name weights with --set model.initial.file=FILE, and put other such files into an image"
 
@@ -87,7 +88,7 @@ def program_files(program: Path, included: Sequence[str] = (), root: Path | None
         files[key] = _read_text(path)
         if path.suffix == ".py":
             try:
-                pending += _imported_files(_parse(files[key]), path, root)
+                pending += _imported_files(parse_source(files[key]), path, root)
             except SyntaxError as error:
                 raise InputError(f"{path}: line {error.lineno}: {error.msg}") from error
     if not any(re.search(r"\bfedward\b[\s\S]*\bconnect\b", text) for text in files.values()):
@@ -110,10 +111,6 @@ def _read_text(path: Path) -> str:
     return text
 
 
-def _parse(text: str) -> ast.Module:
-    return ast.parse(text.removeprefix("\ufeff"))
-
-
 def _imported_files(tree: ast.Module, path: Path, folder: Path) -> Iterator[Path]:
     """Find the modules below a folder that a file imports, with the packages that contain them."""
     package = path.relative_to(folder).parts[:-1]
@@ -130,14 +127,6 @@ def _imported_files(tree: ast.Module, path: Path, folder: Path) -> Iterator[Path
             for length in range(1, len(name) + 1):
                 base = folder.joinpath(*name[:length])
                 yield from (each for each in (base.with_suffix(".py"), base / "__init__.py") if each.is_file())
-
-
-def syntax_nodes(script: Script) -> Iterator[ast.AST]:
-    """Yield the AST nodes of all Python files of a training program, each node before its children."""
-    for key, text in script.files.items():
-        if key.endswith(".py"):
-            with suppress(SyntaxError, ValueError):  # reported when the program starts
-                yield from ast.walk(_parse(text))
 
 
 def asks_for_cases(files: Mapping[str, str]) -> bool:

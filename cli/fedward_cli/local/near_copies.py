@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.local.cohorts import members_by_name
 from fedward_cli.records import WARNINGS, DataWarning, Warnings, parse, write_record
 from fedward_cli.report.wording import plural
@@ -35,27 +36,39 @@ def record_near_copies(folder: Folder, job: JobFile, plan: Plan, found: SiteData
 
 def _warning(folder: Folder, job: JobFile, plan: Plan, groups: Sequence[set[tuple[str, str]]]) -> DataWarning:
     from fedward_imaging.datasets.near_copies.cases import REMEDY
-    from fedward_imaging.datasets.selection import has_patient_privacy
+    from fedward_imaging.datasets.selection import may_be_private
 
-    seen = _seen_in_training(folder, groups)
+    copies = {each for group in groups for each in group}
+    known = members_by_name(folder, copies)
+    lists_cases = not (plan.model.is_built_in or asks_for_cases(job.code or {}))
+    if lists_cases:  # a member without files may have a case's name by chance
+        known = {case: member for case, member in known.items() if member.image}
+    is_incomplete = lists_cases and known.keys() != copies
+    seen = _seen_in_training(known, groups)
     if not seen:
-        sites = tuple(sorted({site for group in groups for site, _ in group}))
+        sites = tuple(sorted({site for site, _ in copies}))
+        if is_incomplete:
+            message = "some scans are nearly the same, and the job's own code may train on one and score the other"
+            return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
         message = "some scans are nearly the same, but no scored case was found to have a near copy in training"
         return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, needs_action=False)
     # The report is passed on, so it gets no exact number beside noisy ones, and none about a few patients.
-    is_secret = has_patient_privacy(plan.training, plan.evaluation) or any(
+    is_secret = may_be_private(plan.training, plan.evaluation, plan.model.script) or any(
         is_small_group(len({each.patient for each in members}), job.policies[site].spec.privacy.min_cases)
         for (site, _), members in seen.items()
     )
     cases = "some scored cases" if is_secret else _counted(seen)
+    if is_incomplete and not is_secret:
+        cases = f"at least {cases}"
     message = f"the model was trained on a near copy of {cases}, so the scores may be too high"
     sites = tuple(sorted({site for site, _ in seen}))
     return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
 
 
-def _seen_in_training(folder: Folder, groups: Sequence[set[tuple[str, str]]]) -> dict[tuple[str, str], list[Member]]:
+def _seen_in_training(
+    members: Mapping[tuple[str, str], Member], groups: Sequence[set[tuple[str, str]]]
+) -> dict[tuple[str, str], list[Member]]:
     """Return the scored cases that have a near copy in training, by their site and split."""
-    members = members_by_name(folder, (each for group in groups for each in group))
     seen: dict[tuple[str, str], list[Member]] = {}
     for group in groups:
         enrolled = [(site, members[site, name]) for site, name in group if (site, name) in members]

@@ -30,7 +30,7 @@ from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_shortage, gpu_warning
 from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
-from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
+from fedward_cli.jobs.site_data import near_copies_of_program, opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import devices, extras
@@ -171,6 +171,8 @@ def _run(
                 cautions = _review_data(folder, job, attempt.plan, found, view)
             elif not attempt.plan.model.is_built_in:
                 _review_declarations(folder, job, view.say, is_complete=before is not None)
+                if found is None and before is None and attempt.plan.rounds.count:
+                    found = SiteData(near_copies=near_copies_of_program(job))
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)

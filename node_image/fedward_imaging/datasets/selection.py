@@ -11,7 +11,8 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.classes import Wanted
-from fedward_protocol.plan import Data, Evaluation, Plan, Training
+from fedward_protocol.plan import Data, Evaluation, Plan, Script, Training
+from fedward_protocol.program_syntax import may_report_epsilon
 from fedward_protocol.tasks import BuiltInTask
 
 
@@ -53,7 +54,7 @@ class Selection:
         Raises:
             RefusedError: MODALITY_MISSING if the plan names a channel twice.
         """
-        is_private = has_patient_privacy(plan.training, plan.evaluation)
+        is_private = _has_patient_privacy(plan.training, plan.evaluation)
         return cls(
             data=plan.data,
             seed=plan.split_seed,
@@ -64,7 +65,7 @@ class Selection:
             is_external=is_external,
             counts_other_classes=True,
             counts_empty_targets=is_private,
-            joins_near_copies=not is_private,
+            joins_near_copies=not may_be_private(plan.training, plan.evaluation, plan.model.script),
         )
 
     @classmethod
@@ -79,7 +80,12 @@ class Selection:
         return cls(data, targets=targets, may_lack_channels=True)
 
 
-def has_patient_privacy(training: Training, evaluation: Evaluation) -> bool:
+def may_be_private(training: Training, evaluation: Evaluation, script: Script | None) -> bool:
+    """Return whether a job may state an ε for each patient. A program reports its own only after the split is drawn."""
+    return _has_patient_privacy(training, evaluation) or (script is not None and may_report_epsilon(script))
+
+
+def _has_patient_privacy(training: Training, evaluation: Evaluation) -> bool:
     """Return whether a job's training or its scores have differential privacy for each patient."""
     return training.differential_privacy is not None or evaluation.noise is not None
 

@@ -45,7 +45,7 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     Raises:
         RefusedError: the opt-outs cannot be read, or the data set's own split or `setAside` cannot be followed.
     """
-    dataset = _open(root, data.with_known_format())
+    dataset = open_if_known(root, data.with_known_format())
     if dataset is None:
         return Declarations(root)
     for notice in dataset.folder.notices:
@@ -60,7 +60,12 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
 
-def _open(root: Path, data: Data) -> Dataset | None:
+def open_if_known(root: Path, data: Data) -> Dataset | None:
+    """Open a program's data set; None if Fedward does not know its layout.
+
+    Raises:
+        RefusedError: as `read_declarations`.
+    """
     # The job's targets may show which table has the labels, or may mean something only to the program.
     wanted = data.wanted_classes
     for targets in [wanted, None] if wanted else [None]:

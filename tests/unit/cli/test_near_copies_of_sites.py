@@ -1,5 +1,7 @@
 """Near copies in simulated sites, comparisons, the check's page and a run's warnings."""
 
+import json
+
 import pytest
 from tests.unit.imaging.datasets.repeated_scans import brighter, divided, picture_of, strangers, twins, write_pictures
 
@@ -14,6 +16,7 @@ from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import DEFAULT_VARIANTS, FEDERATED, Variant
 from fedward_cli.local.near_copies import record_near_copies
+from fedward_cli.local.run import run_local
 from fedward_cli.records import read_warnings
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
@@ -87,7 +90,7 @@ def test_all_trainings_beside_a_private_one_have_its_split(tmp_path):
 
 
 @pytest.mark.heavy
-def test_baselines_follow_a_run_that_began_with_divided_near_copies(tmp_path):
+def test_later_trainings_follow_a_run_that_began_with_divided_near_copies(tmp_path):
     by_name = splits_in(job_on({"north": write_pictures(tmp_path / "strangers", strangers())}))
     job = job_on({"north": write_pictures(tmp_path / "north", twins())})
     run = Folder(tmp_path / "run")
@@ -95,8 +98,7 @@ def test_baselines_follow_a_run_that_began_with_divided_near_copies(tmp_path):
     write_file(run.plan, plan.model_dump_json(by_alias=True))
     fix_cohort(run, "north", by_name)
     design = Design(job, tmp_path / "out", lambda: plan, reference=run.out)
-    baselines = design.trainings([each for each in DEFAULT_VARIANTS if each.kind != FEDERATED], 1)
-    assert [splits_in(design.job_of(each)) for each in baselines] == [by_name] * 2
+    assert [splits_in(design.job_of(each)) for each in design.trainings(DEFAULT_VARIANTS, 1)] == [by_name] * 3
 
 
 @pytest.mark.parametrize(
@@ -129,3 +131,56 @@ def test_the_check_has_one_finding_and_shows_disagreeing_classes_first(tmp_path,
     section = (tmp_path / "check.html").read_text().split('id="near-copies"')[1].split("<h2")[0]
     assert section.count("<img") == 6
     assert section.index("north/b0") < section.index("classes disagree") < section.index("south/")
+
+
+@pytest.mark.parametrize(
+    ("ending", "may_be_private"),
+    [
+        ("task.submit(model, 1, loss=dice(epsilon=1e-5))", False),
+        ("task.submit(model, 1, epsilon=3, delta=1e-5)", True),
+        ("task.submit(model, 1, **spent)", True),
+        ("task.submit(model, 0); partial(task.submit, epsilon=3)(model, 1)", True),
+        ("library.train(federation)", True),
+    ],
+)
+def test_a_program_that_may_report_an_epsilon_is_split_by_name(tmp_path, ending, may_be_private):
+    program = tmp_path / "train.py"
+    program.write_text(f"import fedward\nfederation = fedward.connect(model)\nfederation.cases()\n{ending}\n")
+    sites = {"north": write_pictures(tmp_path / "north", twins())}
+    job = load_job(program, ["data.testFraction=0.25", "data.targets=[{name: diagnosis}]"], sites)
+    assert bool(divided(splits_in(job))) == may_be_private
+
+
+LISTS_ITS_CASES = """
+import numpy as np
+import fedward
+
+model = {{"weight": np.zeros(1, np.float32)}}
+federation = fedward.connect(model)
+files = sorted(federation.data.glob("images/*.png"))
+federation.split({arguments})
+for task in federation:
+    task.load(model)
+    model["weight"] += 1
+    task.submit(model, 1, {{"accuracy": 0.5}})
+"""
+
+
+@pytest.mark.process
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("files, [each.stem for each in files]", "a near copy of 2 validation cases"),
+        ("range(len(files)), range(len(files))", "may train on one and score the other"),
+    ],
+)
+def test_a_run_reports_near_and_exact_copies_that_a_program_lists_itself(tmp_path, arguments, expected):
+    north = write_pictures(tmp_path / "north", twins(4) | {"b1": picture_of(1)})
+    split = {"training": ["a0", "a1", "a2", "a3", "b2", "b3"], "validation": ["b0", "b1"]}
+    (north / "split.json").write_text(json.dumps(split))
+    program = tmp_path / "train.py"
+    program.write_text(LISTS_ITS_CASES.format(arguments=arguments))
+    assert run_local(load_job(program, ["rounds.count=1"], {"north": north}), tmp_path / "run").state == "Completed"
+    (warning,) = read_warnings(tmp_path / "run")
+    assert warning.needs_action
+    assert expected in warning.message

@@ -68,6 +68,11 @@ def pairs_of_sites(sites: Mapping[str, NearCopies]) -> list[tuple[SiteCase, Site
     return pairs
 
 
+def named_groups(pairs: Sequence[tuple[SiteCase, SiteCase]]) -> list[set[tuple[str, str]]]:
+    """Return the groups that the pairs connect, with the site and the name of each case."""
+    return groups_of((first.key, second.key) for first, second in pairs)
+
+
 def notices_between_sites(site: str, pairs: Sequence[tuple[SiteCase, SiteCase]]) -> list[Notice]:
     """Return the warning about those of a site's cases that have near copies only at other sites."""
     paired = {each.case.name for pair in pairs for each in pair if each.site == site}

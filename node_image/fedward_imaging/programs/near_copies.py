@@ -1,0 +1,29 @@
+"""Search for near copies in a data set whose cases a training program or a bundle may list by itself."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from fedward_imaging.datasets.near_copies.cases import NearCopies
+from fedward_imaging.datasets.near_copies.search import find_near_copies
+from fedward_imaging.datasets.opening import scan_reader
+from fedward_imaging.programs.declarations import open_if_known
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
+
+
+def search_folder(root: Path, data: Data, threads: int) -> NearCopies:
+    """Return a folder's near copies; none if only the program can read it.
+
+    Exact copies are among them, because such a program uses both.
+    """
+    with suppress(RefusedError):  # the trainer reports whatever concerns the program
+        if dataset := open_if_known(root, data.with_known_format()):
+            checked = dataset.check(scan_reader(dataset.channels, lambda _case, _scan: None, threads))
+            declared = [each.patient for each in dataset.declared()[: len(checked.cases)]]
+            if declared == [each.patient for each in checked.cases]:
+                return checked.near_copies
+            signatures = [each.checked.signature for each in checked.cases]
+            return NearCopies(dataset.folder.cases, signatures, find_near_copies(signatures, declared))
+    return NearCopies()

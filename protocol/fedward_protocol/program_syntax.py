@@ -1,0 +1,32 @@
+"""Read the source of a training program without running it."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+from contextlib import suppress
+
+from fedward_protocol.plan import Script
+
+
+def parse_source(text: str) -> ast.Module:
+    """Parse the text of a Python file, which may begin with a byte order mark."""
+    return ast.parse(text.removeprefix("\ufeff"))
+
+
+def syntax_nodes(script: Script) -> Iterator[ast.AST]:
+    """Yield the AST nodes of all Python files of a training program, each node before its children."""
+    for key, text in script.files.items():
+        if key.endswith(".py"):
+            with suppress(SyntaxError, ValueError):  # reported when the program starts
+                yield from ast.walk(parse_source(text))
+
+
+def may_report_epsilon(script: Script) -> bool:
+    """Return whether a program may pass an ε to `task.submit()`. Only its visible calls can rule that out."""
+    nodes = list(syntax_nodes(script))
+    uses = [node for node in nodes if isinstance(node, ast.Attribute) and node.attr == "submit"]
+    calls = (node for node in nodes if isinstance(node, ast.Call))
+    # The keyword None stands for `**arguments`.
+    without = {call.func for call in calls if all(each.arg not in ("epsilon", None) for each in call.keywords)}
+    return not (uses and without.issuperset(uses))
