@@ -1,12 +1,12 @@
-"""Judge the labels of validation and test cases again, by the scores of the delivered model.
+"""Judge the classes of validation and test cases again, by the scores of the delivered model.
 
 The check of labels uses an early model, because a later one has learnt wrong training labels by heart. No model has
 learnt the held-out labels, so the best one is their best judge. Nothing that is sent to the hub changes here.
+Masks keep their findings, because a good Dice does not rule out a shifted or mirrored mask.
 """
 
 from __future__ import annotations
 
-import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
@@ -14,18 +14,16 @@ import numpy as np
 
 from fedward.scores import CaseScores
 from fedward_protocol.classifier import classes_of, predicted_class, scored_classes
-from fedward_protocol.label_check.doubts import AGREEING_DICE, class_note
+from fedward_protocol.label_check.doubts import class_note
 from fedward_protocol.label_check.evidence import label_names
-from fedward_protocol.label_check.findings import CaseFinding, Findings
+from fedward_protocol.label_check.findings import Findings
 from fedward_protocol.plan import Plan
-
-_CONTRADICTED_MASK = 0.5
-"""The doubt from which a good Dice clears a mask. Below it, the fault can be a shift, which costs little Dice."""
 
 
 def revised(findings: Findings, splits: Mapping[str, CaseScores], plan: Plan) -> Findings:
     """Return the findings with the delivered model's judgement of the cases that it has scored in `splits`."""
     cases = list(findings.cases)
+    is_revised = False
     for split, scores in splits.items():
         rows = {case: row for row, case in enumerate(scores.cases)}
         of_classes = defaultdict(list)
@@ -37,8 +35,9 @@ def revised(findings: Findings, splits: Mapping[str, CaseScores], plan: Plan) ->
             if judged := of_classes[rows[case.case]]:
                 _, doubt, note = max(judged)
                 cases[place] = case.model_copy(update={"doubt": round(doubt, 4), "note": note})
-            else:
-                cases[place] = _revised_mask(case, scores, rows[case.case])
+                is_revised = True
+    if not is_revised:
+        return findings
     cases.sort(key=lambda case: -case.doubt)
     return findings.model_copy(update={"cases": tuple(cases), "is_revised": True})
 
@@ -66,13 +65,3 @@ def _class_doubts(scores: CaseScores, plan: Plan) -> Iterator[tuple[int, float, 
             if predicted_class(probabilities[row], scores.thresholds[each.key]) != given:
                 note = class_note(own_names[given], dict(zip(own_names, probabilities[row], strict=True)))
             yield int(row), 1 - float(probabilities[row, given]), note
-
-
-def _revised_mask(case: CaseFinding, scores: CaseScores, row: int) -> CaseFinding:
-    """Clear a mask that the early model has contradicted, if the delivered one agrees with it in every region."""
-    dice = [values[row] for name, values in scores.values.items() if name.partition("_")[0] == "dice"]
-    worst = min((each for each in dice if not math.isnan(each)), default=0.0)
-    if case.doubt < _CONTRADICTED_MASK or worst < AGREEING_DICE:
-        return case
-    # The pictures show the early model's outline.
-    return case.model_copy(update={"doubt": round((1 - worst) / 2, 4), "note": "", "pictures": ()})

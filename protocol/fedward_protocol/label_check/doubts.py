@@ -1,11 +1,9 @@
-"""Decide when a model disagrees with the label of a single case."""
+"""Decide when a model disagrees with the class of a single case."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-AGREEING_DICE = 0.7
-"""The Dice from which a mask and a prediction agree."""
 _MAJORITY = 0.5
 
 

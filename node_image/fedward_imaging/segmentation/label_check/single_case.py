@@ -7,14 +7,13 @@ from collections.abc import Sequence
 import numpy as np
 
 from fedward_imaging.segmentation.label_check.comparison import Comparison, Floats, Repair, Trial
-from fedward_protocol.label_check.doubts import AGREEING_DICE
 from fedward_protocol.label_check.evidence import Cause
 
 FITS = 0.5
 """The lowest Dice at which a mask and a prediction count as showing the same structure."""
 CLEAR_GAIN = 0.3
 _CLEAR_GAIN_BY_SHIFT = 0.1
-_INSIDE = 0.7
+_AGREES = 0.7
 _ELSEWHERE = 0.1
 _OTHER_SIZE = 1.5
 _DIRECTIONS = ("left to right", "front to back", "head to foot")
@@ -60,7 +59,7 @@ def note_of(found: Comparison, names: Sequence[str], *, is_flat: bool) -> str:
 def _difference(found: Comparison, names: Sequence[str]) -> str:
     region = int(region_doubts(found).argmax())
     name, dice = names[region], found.dice[region]
-    if np.isnan(dice) or dice >= AGREEING_DICE:
+    if np.isnan(dice) or dice >= _AGREES:
         return ""
     if not found.drawn[region]:
         return f"The model finds {name}, but the mask has none."
@@ -70,7 +69,7 @@ def _difference(found: Comparison, names: Sequence[str]) -> str:
     shared = dice * (1 + ratio) / 2 / min(1, ratio)  # of the smaller of the two
     if shared < _ELSEWHERE:
         return f"The model finds {name} in another place. The mask may belong to another scan."
-    if shared >= _INSIDE and max(ratio, 1 / ratio) >= _OTHER_SIZE:
+    if shared >= _AGREES and max(ratio, 1 / ratio) >= _OTHER_SIZE:
         size = f"{ratio:.1f} times" if ratio > 1 else f"only {ratio:.0%} of"
         return f"The drawn {name} has {size} the size that the model finds (Dice {dice:.2f})."
     return f"The drawn {name} and the model's overlap only in part (Dice {dice:.2f})."

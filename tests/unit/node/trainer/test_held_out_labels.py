@@ -52,7 +52,7 @@ def test_a_rare_finding_above_the_delivered_threshold_is_not_doubted(tmp_path):
     assert [case for case, _, note in rows if note] == ["y", "trained"]
 
 
-def test_a_mask_is_cleared_only_if_every_region_fits(tmp_path):
+def test_a_good_dice_does_not_clear_a_doubted_mask(tmp_path):
     values = {"dice": [0.85, 0.7], "dice_liver": [0.9, 1.0], "dice_tumour": [0.8, 0.4]}
     rows = delivered(tmp_path, ("a", "b"), CaseScores(["x", "y"], ["x", "y"], values))
-    assert [case for case, _, note in rows if note] == ["trained", "y"]
+    assert [case for case, _, note in rows if note] == ["trained", "x", "y"]
