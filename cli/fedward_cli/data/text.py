@@ -36,6 +36,9 @@ def check_text(report: CheckReport) -> str:
     blocks = [survey_text(str(folder), replace(found, notices=[])) for folder, found in report.surveys.items()]
     if classes := report.class_table():
         blocks.append(f"Training and validation cases\n{textwrap.indent(str(classes), '  ')}")
+        if shares := next((each for each in report.differences if each.code == NoticeCode.CLASS_SHARES_DIFFER), None):
+            note = _row("note", f"{shares.code}: the shares of these classes differ strongly")
+            blocks.append(f"{note}\n{_remedy(shares.remedy)}")
     if not report.differences and sum(found.statistics is not None for found in report.surveys.values()) > 1:
         blocks.append(differences_text(report))
     causes = report.causes()

@@ -32,8 +32,10 @@ def across_sites(
     if len(surveys) < 2 or not any(each.class_patients for each in surveys.values()):
         return list(findings)
     training = {site: each for site, each in surveys.items() if site not in external}
-    known = {key for each in training.values() for key in _named(each)}
-    known.update((class_name(target), class_name(name)) for target, own in (wanted or {}).items() for name in own)
+    classes = _job_classes(surveys, wanted or {})
+    known = {*classes, *(key for each in training.values() for key in _named(each))}
+    for survey in surveys.values():
+        classes |= _named(survey)
     reviewed = []
     for finding in findings:
         warning = finding.warning
@@ -41,7 +43,18 @@ def across_sites(
         if warning.code == NoticeCode.LABEL_NAME_WITHHELD:
             is_fact = all(known.issuperset(surveys[site].class_patients) for site in warning.sites)
         reviewed.append(finding.as_fact() if is_fact else finding)
-    return [*reviewed, *_rare_everywhere(training)]
+    return [*reviewed, *_rare_everywhere(classes, training)]
+
+
+def _job_classes(surveys: Mapping[str, Survey], wanted: Wanted) -> dict[_Key, str]:
+    """Return the classes that the job names, each in words, for the targets that the sites have counted."""
+    counted = {target for each in surveys.values() for target, _ in each.class_patients}
+    return {
+        (class_name(target), class_name(name)): f"{target}={name}" if len(counted) > 1 else name
+        for target, names in wanted.items()
+        if class_name(target) in counted
+        for name in names
+    }
 
 
 def _named(survey: Survey) -> dict[_Key, str]:
@@ -54,19 +67,19 @@ def _named(survey: Survey) -> dict[_Key, str]:
     }
 
 
-def _rare_everywhere(surveys: Mapping[str, Survey]) -> Iterator[DataFinding]:
-    """Yield a warning about the classes that are rare at all sites together. What a site withholds is not counted."""
+def _rare_everywhere(classes: Mapping[_Key, str], surveys: Mapping[str, Survey]) -> Iterator[DataFinding]:
+    """Yield a warning about the `classes` that are rare in all `surveys` together, not counting withheld ones."""
     named = {site: _named(survey) for site, survey in surveys.items() if survey.class_patients}
     patients: Counter[_Key] = Counter()
     for site, own in named.items():
         patients.update({key: surveys[site].class_patients[key] for key in own})
-    rare = {key: name for own in named.values() for key, name in own.items() if patients[key] < FEWEST_PATIENTS}
+    rare = {key: name for key, name in classes.items() if patients[key] < FEWEST_PATIENTS}
     if not rare:
         return
     warning = DataWarning(
         code=NoticeCode.CLASS_TINY,
         sites=tuple(site for site, own in named.items() if own.keys() & rare),
         message=f"classes have fewer than {FEWEST_PATIENTS} patients to learn from in all: {listed(rare.values())}",
-        remedy="Add patients, or join each with a similar class.",
+        remedy="Check their spelling. Add patients, or join each with a similar class.",
     )
     yield DataFinding(warning)

@@ -44,7 +44,8 @@ class DataFinding:
         warning = self.warning
         cases = f" ({listed(self.cases, 3)})" if self.cases else ""
         remedy = "".join(f"\n    {line}" for line in (self.remedy, self.hint) if line)
-        return f"{listed(warning.sites)}: {warning.code}: {warning.message}{cases}{remedy}"
+        where = f"{listed(warning.sites)}: " if warning.sites else ""
+        return f"{where}{warning.code}: {warning.message}{cases}{remedy}"
 
 
 def of_notices(site: str, notices: Sequence[Notice], *, are_skipped: bool = False) -> Iterator[DataFinding]:

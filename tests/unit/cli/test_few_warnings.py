@@ -10,11 +10,14 @@ from tests.unit.cli.test_findings import MIRRORED, POOR, shown
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.text import check_text
 from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.class_findings import across_sites
+from fedward_cli.jobs.findings import in_brief
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
-from fedward_cli.records import WARNINGS, DataWarning, Warnings, read_result, write_record
+from fedward_cli.records import WARNINGS, DataWarning, Mean, Warnings, read_result, write_record
 from fedward_cli.report.paired.scores import Trained
+from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 
 
@@ -36,6 +39,29 @@ def test_the_check_warns_of_classes_only_if_all_sites_together_have_a_problem(tm
     assert check_text(report).count("\n  warning ") == len(codes)
     assert report.class_table().rows[0] == ["a", str(north.count("a")), str(south.count("a"))]
     assert "ClassTiny" in [each["code"] for each in json.loads(report.json())["datasets"][1]["warnings"]]
+
+
+def test_the_check_points_out_shares_that_look_like_swapped_classes(tmp_path):
+    folders = [site(tmp_path / "north", grade="a" * 17 + "bbb"), site(tmp_path / "south", grade="b" * 17 + "aaa")]
+    report = check_folders(folders, Data(dataset="x"), targets={"grade": ()})
+    assert check_text(report).count("define the classes alike") == 1
+
+
+@pytest.mark.parametrize(
+    ("south", "named", "external"),
+    [
+        pytest.param("aabb" + "c" * 10, (), ["south"], id="only at an external site"),
+        pytest.param("aabbc", ("a", "b", "c"), [], id="one patient of a class that the job names"),
+    ],
+)
+def test_a_class_that_cannot_be_learnt_gets_a_warning(tmp_path, south, named, external):
+    wanted = {"grade": named}
+    grades = {"north": "ab" * 10, "south": south}
+    surveys = {
+        name: survey(site(tmp_path / name, grade=own), targets=wanted, min_cases=1) for name, own in grades.items()
+    }
+    (found,) = in_brief(across_sites([], surveys, wanted, external))
+    assert found == "ClassTiny: classes have fewer than 10 patients to learn from in all: c"
 
 
 def reviewed(folder, south, *overrides):
@@ -91,3 +117,13 @@ def test_a_comparison_has_each_cause_once_and_names_no_pool(tmp_path, checked_by
     assert sorted(line.split()[-1] for line in lines) == ["[LabelMapEmpty]", "[MasksMirrored]", "[PredictionsTooLarge]"]
     assert ("north, south: Empty. Draw. [LabelMapEmpty]" in lines) == (checked_by != "nothing")
     assert not any("other-sites" in line or "pooled:" in line for line in lines)
+
+
+def test_a_variant_that_learnt_nothing_is_not_hidden_behind_a_milder_warning(tmp_path):
+    sites = runs.site_results(runs.SITES, 6, metrics=dict.fromkeys(("dice", "dice_liver"), Mean(sum=0.6, count=6)))
+    result = runs.result(sites=sites, segmentation={"regions": ["liver"]})
+    failed = Trained("fedprox", runs.write(tmp_path / "fedprox", result), result)
+
+    lines = list(warnings_of_runs([trained(tmp_path / "federated", "north"), failed]))
+
+    assert lines[-1].endswith("Found in fedprox. [LabelNotLearnt]")

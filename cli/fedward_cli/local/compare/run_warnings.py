@@ -26,8 +26,8 @@ class _Cause:
 
     def covers(self, other: Finding) -> bool:
         own = self.finding
-        if own.code in POOR_MODEL and other.code in POOR_MODEL:
-            return True
+        if own.code in POOR_MODEL and other.code in POOR_MODEL:  # a milder symptom must not stand for a graver one
+            return POOR_MODEL.index(own.code) <= POOR_MODEL.index(other.code)
         asks_the_same = (own.remedy or own.message) == (other.remedy or other.message)
         return own.code == other.code and asks_the_same and set(other.sites) <= set(own.sites)
 
