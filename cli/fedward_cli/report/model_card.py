@@ -9,15 +9,14 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_baselines
-from fedward_cli.records.preparation import read_data_check
 from fedward_cli.report import data, guarantees
-from fedward_cli.report.class_table import class_table
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.paired.tables import baseline_tables
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, limits, unit_notes
+from fedward_cli.report.site_classes import site_classes
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
@@ -70,7 +69,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
         findings=findings_of(result, out),
-        classes=class_table(read_data_check(out).classes),
+        classes=site_classes(out, board),
         limits=[*limits(board, result), *unit_notes(board, result)],
     )
     write_file(out / MODEL_CARD, text)

@@ -17,12 +17,10 @@ from fedward_cli.records import (
     read_rounds,
     shown_metric,
 )
-from fedward_cli.records.preparation import read_data_check
 from fedward_cli.report import charts, data, overview, wording
 from fedward_cli.report.charts import Line as Line
 from fedward_cli.report.charts import Plot as Plot
 from fedward_cli.report.charts import plot as plot
-from fedward_cli.report.class_table import class_table
 from fedward_cli.report.examples import Example as Example
 from fedward_cli.report.examples import read_examples
 from fedward_cli.report.findings import findings_of, label_pages
@@ -32,6 +30,7 @@ from fedward_cli.report.paired.tables import INTERVALS, baseline_tables, write_s
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import limits, scoreboard
+from fedward_cli.report.site_classes import site_classes
 from fedward_cli.report.spreadsheets import write_tables
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
@@ -84,7 +83,7 @@ def _page(out: Path, result: Result, records: tuple[RoundRecord, ...], *, with_s
         metric=metric,
         board=board,
         findings=findings_of(result, out),
-        classes=class_table(read_data_check(out).classes),
+        classes=site_classes(out, board),
         label_pages=lambda finding: label_pages(finding, out) if with_scans else {},
         overview=overview,
         limits=list(limits(board, result)),

@@ -268,3 +268,11 @@ def test_with_a_smallest_group_cells_leave_only_in_a_test_without_subgroups(min_
     limits = EvaluationLimits(subgroups=columns)
     allowance = Allowance.of(plan, "north", min_cases=min_cases, required_filters=(), limits=limits, exports=())
     assert [is_test for is_test in (False, True) if allowance.has_mistakes(is_test=is_test)] == splits
+
+
+@pytest.mark.parametrize(("min_cases", "row"), [(1, "| 12 | 6 |"), (7, f"| 12 | {UNKNOWN} |")])
+def test_a_clusters_report_tabulates_the_classes_that_the_sites_have_released(tmp_path, min_cases, row):
+    study(tmp_path, min_cases=min_cases)
+    section = (tmp_path / "model-card.md").read_text("utf-8").split("## Classes at each hospital")[1].split("##")[0]
+    assert row in section
+    assert "The validation cases only" in (tmp_path / "report.html").read_text("utf-8")

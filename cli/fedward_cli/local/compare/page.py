@@ -8,12 +8,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
+from fedward_cli.local.compare.variants import FEDERATED
 from fedward_cli.records import REPORT, SPLITS
 from fedward_cli.report.comparison import differing_settings
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
 from fedward_cli.report.rendering import render
+from fedward_cli.report.site_classes import site_classes
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import Table
 from fedward_protocol.files import write_file
@@ -52,6 +54,7 @@ def write_comparison(
         for number, value in curve.scores.items()
     )
     write_csv(out / f"{_CURVES}.csv", ("variant", "seed", "round", "steps", "metric", "value"), points)
+    checked = [*(run.folder for run in paired.runs if run.variant == FEDERATED), out]
     page = render(
         "paired.html",
         paired=paired,
@@ -59,6 +62,7 @@ def write_comparison(
         pictures={name: _address(picture) for name, picture in pictures.items()},
         settings=_settings(paired.runs),
         failures=failures,
+        classes=next(filter(None, map(site_classes, checked)), None),
         warnings=[*paired.warnings, *(warnings_of_runs(paired.runs) if warnings is None else warnings)],
         notes=[INTERVALS, *notes_on(paired)],
         reports={str(run): Path(os.path.relpath(run.folder / REPORT, out)).as_posix() for run in paired.runs},

@@ -1,0 +1,49 @@
+"""Choose the counts for a report's table of the classes at each site."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_cli.records.preparation import read_data_check
+from fedward_cli.report.class_table import class_table
+from fedward_cli.report.scoreboard import SplitScores
+from fedward_cli.report.table import UNKNOWN, Table
+
+
+@dataclass(frozen=True, slots=True)
+class SiteClasses:
+    """A table of the classes at each site, and a sentence that says what it counts."""
+
+    table: Table
+    caption: str
+
+
+def site_classes(out: Path, board: Sequence[SplitScores] = ()) -> SiteClasses | None:
+    """Return the classes that the data check has stored in `out`, or else those of the validation scores.
+
+    A cluster's job has only the scores, whose counts have passed each site's policy. Counts with noise get no table.
+    """
+    if table := class_table(read_data_check(out).classes):
+        return SiteClasses(table, "The training and validation cases; a dash stands for none, or for a single patient.")
+    validation = next((each for each in board if each.split == "validation"), None)
+    if validation and (table := _scored_classes(validation)):
+        return SiteClasses(table, "The validation cases only; a dash stands for none, or for a withheld count.")
+    return None
+
+
+def _scored_classes(split: SplitScores) -> Table:
+    counts: dict[str, dict[str, int]] = {}
+    for label in split.labels or [""]:
+        for site in split.sites:
+            matrix = split.matrices.get((site, label))
+            if matrix is None or any(side.has_noise for side in matrix.sides):
+                continue
+            own = {split.label_name(label): matrix.positives}
+            if not label:
+                own = dict(zip(split.two_classes, (matrix.negatives, matrix.positives), strict=True))
+            for name, cases in own.items():
+                counts.setdefault(name, {})[site] = cases
+    rows = [[name, *(str(own.get(site) or UNKNOWN) for site in split.sites)] for name, own in counts.items()]
+    return Table(["class", *split.sites], rows)
