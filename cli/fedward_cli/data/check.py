@@ -23,8 +23,7 @@ from fedward_imaging.datasets.refusals import at_site, descriptions_for
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.comparison import compare_sites, solved_by
-from fedward_protocol.datasets.data_warnings import DataWarning
+from fedward_protocol.datasets.comparison import Difference, compare_sites, solved_by
 from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -36,7 +35,7 @@ class CheckReport:
 
     data: Data
     surveys: dict[Path, Survey]
-    differences: list[DataWarning]
+    differences: list[Difference]
     targets: Wanted = field(default_factory=dict)
     near_copies: Sequence[tuple[SiteCase, SiteCase]] = ()
 
@@ -70,7 +69,7 @@ class CheckReport:
         surveys = {names[folder]: each for folder, each in self.surveys.items()}
         findings = [each for name, found in surveys.items() for each in of_notices(name, found.notices)]
         # A difference names its data sets in its message.
-        findings += [DataFinding(each.model_copy(update={"sites": ()})) for each in self.differences]
+        findings += [DataFinding(each.as_warning().model_copy(update={"sites": ()})) for each in self.differences]
         resampled = solved_by(resamples=True, resizes=False)
         findings = [each.as_fact() if each.warning.code in resampled else each for each in findings]
         merged = by_cause(across_sites(findings, surveys, self.targets))
@@ -80,7 +79,7 @@ class CheckReport:
 
     def json(self) -> str:
         datasets = [_document(folder, each) for folder, each in self.surveys.items()]
-        differences = [each.model_dump(by_alias=True, exclude_defaults=True) for each in self.differences]
+        differences = [each.as_warning().model_dump(by_alias=True, exclude_defaults=True) for each in self.differences]
         return json.dumps({"datasets": datasets, "differences": differences}, indent=2)
 
 

@@ -12,8 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.voxels.scans import Scan
-from fedward_protocol.datasets.comparison import listed
-from fedward_protocol.datasets.data_warnings import DataWarning, between_sites
+from fedward_protocol.datasets.comparison import Difference, listed
 from fedward_protocol.datasets.notices import NoticeCode
 
 _CELLS = 8
@@ -44,7 +43,7 @@ def mean_pattern(patterns: Sequence[Pattern | None]) -> tuple[float, ...]:
     return tuple(np.mean(found, axis=0).tolist()) if found else ()
 
 
-def compare_patterns(patterns: Mapping[str, Sequence[float]]) -> list[DataWarning]:
+def compare_patterns(patterns: Mapping[str, Sequence[float]]) -> list[Difference]:
     """Warn of sites whose pictures are bright where those of another are dark."""
     sites = {site: pattern for site, pattern in sorted(patterns.items()) if pattern and np.std(pattern)}
     opposite = [
@@ -58,4 +57,4 @@ def compare_patterns(patterns: Mapping[str, Sequence[float]]) -> list[DataWarnin
     message = f"the pictures of one site look like negatives of another's, bright where those are dark: {pairs}"
     remedy = "Look at them on the page of fedward data check --html. If so, export them with MONOCHROME1 inverted."
     involved = tuple(site for site in sites if any(site in pair for pair in opposite))
-    return [between_sites(NoticeCode.INTENSITIES_DIFFER, involved, message, remedy)]
+    return [Difference(NoticeCode.INTENSITIES_DIFFER, involved, message, remedy)]

@@ -15,8 +15,7 @@ from fedward_operator.api.site import PublishedDataset
 from fedward_operator.api.typed_dicts import DataWarningInStatusDict
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.pods import Problem
-from fedward_protocol.datasets.comparison import compare_sites, solved_by
-from fedward_protocol.datasets.data_warnings import DataWarning
+from fedward_protocol.datasets.comparison import Difference, compare_sites, solved_by
 from fedward_protocol.datasets.inspection import Problem as CaseProblem
 from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
 from fedward_protocol.datasets.notices import NoticeCode
@@ -92,7 +91,7 @@ class SharedData:
 
     def _unsolved(
         self, resamples: bool, resizes: bool, targets: Collection[str], channels: Sequence[str]
-    ) -> tuple[list[DataWarning], dict[str, dict[str, int]]]:
+    ) -> tuple[list[Difference], dict[str, dict[str, int]]]:
         """Return the differences between the sites that a job leaves unsolved, and each site's counts by code."""
         shares_channels = are_shared(channels, self.statistics.values())
         solved = solved_by(resamples=resamples, resizes=resizes, shares_channels=shares_channels)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, field
 from itertools import combinations
 
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.data_warnings import DataWarning, between_sites
+from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
@@ -32,15 +32,20 @@ _Labels = list[dict[str, LabelStatistics]]
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """The form of a `DataWarning` between sites up to release 0.7. It remains for programs that create one."""
+    """A way in which the data sets of several sites differ that can harm a common model; see `DataWarning`."""
 
     code: NoticeCode
     sites: tuple[str, ...]
     message: str
     remedy: str
+    needs_action: bool = field(default=True, compare=False, kw_only=True)
+
+    def as_warning(self) -> DataWarning:
+        """Return the record that is stored and shown."""
+        return DataWarning(**asdict(self))
 
 
-def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str] = ()) -> list[DataWarning]:
+def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str] = ()) -> list[Difference]:
     """Compare dimensions, spacing, channels, intensities and labels. The order of the sites has no effect.
 
     With `targets`, or if the sites have classes and no labels to segment, classes are compared instead of labels.
@@ -72,7 +77,7 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
     ]
 
 
-def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[DataWarning]:
+def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Difference]:
     """Return warnings about each of `targets` whose classes differ between the sites in their names or frequencies."""
     return [difference for target in targets for difference in _classes(sites, target)]
 
@@ -116,11 +121,11 @@ def solved_by(*, resamples: bool, resizes: bool, shares_channels: bool = False) 
     return tuple(solved)
 
 
-def _grids(sites: _Sites) -> Iterator[DataWarning]:
+def _grids(sites: _Sites) -> Iterator[Difference]:
     dimensions = {site: f"{len(each.spacing)}D" for site, each in sites.items()}
     if len(set(dimensions.values())) > 1:
         remedy = "Train separate jobs, or export the volumes as slices."
-        yield between_sites(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
+        yield Difference(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
         return
     axes = zip(*(each.spacing for each in sites.values()), strict=True)
     if not any(max(axis) > SPACING_RATIO * min(axis) for axis in axes):
@@ -130,14 +135,14 @@ def _grids(sites: _Sites) -> Iterator[DataWarning]:
             f"the pictures at {listed(in_pixels)} have no spacing, so they cannot be resampled to the others' scale"
         )
         remedy = "Set training.resize to true, so that every picture is shown whole, or export them with their spacing."
-        yield between_sites(NoticeCode.UNITS_DIFFER, tuple(sites), message, remedy)
+        yield Difference(NoticeCode.UNITS_DIFFER, tuple(sites), message, remedy)
     else:
         spacings = {site: f"{per_axis(each.spacing)} mm" for site, each in sites.items()}
         message = f"the spacing is {_by_site(spacings)}"
-        yield between_sites(NoticeCode.SPACING_DIFFERS, tuple(sites), message, RESAMPLE)
+        yield Difference(NoticeCode.SPACING_DIFFERS, tuple(sites), message, RESAMPLE)
 
 
-def _channels(sites: _Sites) -> Iterator[DataWarning]:
+def _channels(sites: _Sites) -> Iterator[Difference]:
     channels: dict[str, dict[str, ChannelStatistics]] = defaultdict(dict)
     for site, each in sites.items():
         for channel in each.channels:
@@ -149,12 +154,12 @@ def _channels(sites: _Sites) -> Iterator[DataWarning]:
             "Give equal channels one name in dataset.json. If a site has no such scans, an automatic segmentation job "
             "trains with what there is; for other jobs, set data.modalities to those that all sites have."
         )
-        yield between_sites(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
+        yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
     for name, found in channels.items():
         yield from _intensities(name, found)
 
 
-def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[DataWarning]:
+def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[Difference]:
     # Other channels are scaled scan by scan, so their range does not matter: in MRI it varies by powers of ten.
     calibrated = {site: channel for site, channel in sites.items() if channel.hounsfield}
     if not calibrated:
@@ -162,21 +167,21 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[
     if others := tuple(site for site in sites if site not in calibrated):
         message = f"channel {name} holds Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
         remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
-        yield between_sites(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
+        yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
     darkest = min(calibrated.values(), key=lambda channel: channel.mean)
     brightest = max(calibrated.values(), key=lambda channel: channel.mean)
     if brightest.mean - darkest.mean > max(_CONTRAST, darkest.std + brightest.std):
         means = {site: f"{channel.mean:.0f} HU" for site, channel in calibrated.items()}
         message = f"the mean of channel {name} within the labels is {_by_site(means)}"
         remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
-        yield between_sites(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
+        yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
 
 
 def _name(label: Mapping[str, LabelStatistics]) -> str:
     return next(iter(label.values())).name
 
 
-def _label_names(sites: _Sites, labels: _Labels) -> Iterator[DataWarning]:
+def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
     missing: dict[tuple[str, ...], list[str]] = defaultdict(list)
     for site in sites:
         if names := tuple(_name(label) for label in labels if site not in label):
@@ -187,10 +192,10 @@ def _label_names(sites: _Sites, labels: _Labels) -> Iterator[DataWarning]:
             'Give the same names under "labels" in each site\'s dataset.json. A site that has not drawn a label also '
             'lists it under "undrawn". To learn only the common labels, name them in the job\'s data.regions.'
         )
-        yield between_sites(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
+        yield Difference(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
 
 
-def _label_values(labels: _Labels) -> Iterator[DataWarning]:
+def _label_values(labels: _Labels) -> Iterator[Difference]:
     differing = [label for label in labels if len({each.value for each in label.values()}) > 1]
     if not differing:
         return
@@ -204,10 +209,10 @@ def _label_values(labels: _Labels) -> Iterator[DataWarning]:
         "A MONAI bundle, or a program that opens the masks itself, needs the same values at all sites."
     )
     sites = sorted({site for label in differing for site in label})
-    yield between_sites(NoticeCode.LABEL_VALUES_DIFFER, tuple(sites), message, remedy)
+    yield Difference(NoticeCode.LABEL_VALUES_DIFFER, tuple(sites), message, remedy)
 
 
-def _label_use(labels: _Labels) -> Iterator[DataWarning]:
+def _label_use(labels: _Labels) -> Iterator[Difference]:
     unused: dict[str, list[str]] = defaultdict(list)
     for label in labels:
         drawn = {site: each for site, each in label.items() if each.drawn}
@@ -220,17 +225,17 @@ def _label_use(labels: _Labels) -> Iterator[DataWarning]:
         remedy = (
             'If its scans show them, list them under "undrawn" in its dataset.json, or the model learns to miss them.'
         )
-        yield between_sites(NoticeCode.LABEL_USE_DIFFERS, (site,), message, remedy)
+        yield Difference(NoticeCode.LABEL_USE_DIFFERS, (site,), message, remedy)
 
 
-def _overlap(sites: _Sites) -> Iterator[DataWarning]:
+def _overlap(sites: _Sites) -> Iterator[Difference]:
     kinds = {site: "can overlap" if each.overlapping else "exclude each other" for site, each in sites.items()}
     if len(set(kinds.values())) > 1:
         remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
-        yield between_sites(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
+        yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
 
 
-def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[DataWarning]:
+def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[Difference]:
     found = {
         site: next((each.classes for each in targets if class_name(each.name) == class_name(target)), ())
         for site, targets in sites.items()
@@ -250,7 +255,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
         if apart:
             message += f". No site has both {listed(apart, 3, ', or ')}"
         needs_action = bool(apart) or not all(counts.values())
-        yield between_sites(NoticeCode.CLASSES_DIFFER, lacking, message, remedy, needs_action=needs_action)
+        yield Difference(NoticeCode.CLASSES_DIFFER, lacking, message, remedy, needs_action=needs_action)
     totals = {site: sum(filter(None, each.values())) for site, each in counts.items() if None not in each.values()}
     # Of two classes, each has the other's share.
     for key in sorted(names)[1:] if len(names) == 2 else sorted(names):
@@ -262,7 +267,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
                 "Check that the sites define the classes alike. A model can learn to recognise the site instead, "
                 "so judge it by the scores of each site."
             )
-            yield between_sites(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy, needs_action=False)
+            yield Difference(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy, needs_action=False)
 
 
 def _differ_strongly(first: tuple[int, int], second: tuple[int, int]) -> bool:

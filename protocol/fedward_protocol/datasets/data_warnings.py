@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Annotated
 
 from pydantic import Field
@@ -38,10 +37,3 @@ class DataWarning(Record):
     def fact(self) -> tuple[str, str]:
         """The code and text that identify this warning. Sites for which both are equal share one sentence."""
         return self.code, "" if self.alternatives else self.statement or self.message
-
-
-def between_sites(
-    code: str, sites: Iterable[str], message: str, remedy: str, *, needs_action: bool = True
-) -> DataWarning:
-    """Return a warning that the data sets of several sites differ in a way that can harm a common model."""
-    return DataWarning(code=code, sites=tuple(sites), message=message, remedy=remedy, needs_action=needs_action)

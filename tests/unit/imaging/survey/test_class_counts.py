@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from dataclasses import asdict
 
 import pytest
 from tests import releases
@@ -103,4 +104,4 @@ def test_a_hub_of_version_0_2_reads_statistics_with_classes(tmp_path, inspected)
 def test_sites_are_compared_by_their_classes(tmp_path, north, south, codes):
     folders = {"north": site(tmp_path / "north", grade=north), "south": site(tmp_path / "south", Grade=south)}
     statistics = {name: survey(folder, targets={"grade": ()}).statistics for name, folder in folders.items()}
-    assert [each.code for each in compare_sites(statistics)] == codes
+    assert [asdict(each)["code"] for each in compare_sites(statistics)] == codes
