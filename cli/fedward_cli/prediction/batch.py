@@ -100,7 +100,9 @@ def predict_all(
         raise InputError("--rtstruct: needs the scans as DICOM, and the inputs have none; give their export")
     output = LabelMaps(out, cases, rtstruct=rtstruct)
     settings = settings_of(model, rules, labels.values, rtstruct)
-    writer = Writer(output.table, output.page, cases, settings, overwrite=overwrite, files_of=output.files_of)
+    writer = Writer(
+        output.table, output.page, cases, settings, overwrite=overwrite, files_of=output.files_of, protects_page=True
+    )
     log = log or Log()
     channels = wanted_channels(model.plan.data)
     for warning in labels.warnings:

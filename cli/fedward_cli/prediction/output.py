@@ -15,7 +15,7 @@ from fedward_imaging.io.writing import write_labels
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Prediction
 
-SCRATCH_PREFIX = ".scratch-"
+SCRATCH_PREFIX = ".fedward-scratch-"
 COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note", "confidence")
 _SEG = ".seg.dcm"
 _RTSTRUCT = ".rtstruct.dcm"
@@ -64,9 +64,8 @@ class LabelMaps:
         """Write a scan's label map, and return what was written."""
         ending = prediction.grid.ending
         label_map = self.folder / f"{case.name}{ending}"
-        with TemporaryDirectory(
-            prefix=SCRATCH_PREFIX, dir=self.folder
-        ) as scratch:  # an interruption leaves no half file
+        # An interruption leaves no half file.
+        with TemporaryDirectory(prefix=SCRATCH_PREFIX, dir=self.folder) as scratch:
             draft = Path(scratch, f"labels{ending}")
             write_labels(draft, prediction.labels, prediction.grid)
             draft.replace(label_map)

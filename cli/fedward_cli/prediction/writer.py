@@ -10,7 +10,7 @@ import hashlib
 import json
 import os
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
 from functools import partial
@@ -22,12 +22,12 @@ from fedward_cli.folders.trained_model import TrainedModel
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.dicom_results import identify
 from fedward_cli.prediction.log import Log
-from fedward_cli.prediction.output import SCRATCH_PREFIX, journal_of
+from fedward_cli.prediction.output import SCRATCH_PREFIX, first_file, journal_of
 from fedward_cli.prediction.ranked_page import RankedPage
 from fedward_cli.prediction.results import PredictedClass, PredictedRegion, Prediction
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.io.reading import companions
-from fedward_protocol.files import is_full, write_file
+from fedward_protocol.files import digest_file, is_full, write_file
 from fedward_protocol.reasons import RefusedError
 
 
@@ -41,9 +41,10 @@ class Writer:
         settings: A digest of all that affects the results; see `settings_of`.
         overwrite: Whether the results of another call may be replaced.
         files_of: Returns the files that a scan's result can have.
+        protects_page: Whether a page without its table needs `overwrite` too.
 
     Raises:
-        InputError: The folder has results of another call, and `overwrite` is not set.
+        InputError: The folder has results of another call, or edited ones, and `overwrite` is not set.
     """
 
     def __init__(
@@ -55,26 +56,17 @@ class Writer:
         *,
         overwrite: bool,
         files_of: Callable[[Case], Sequence[Path]] = lambda _: (),
+        protects_page: bool = False,
     ) -> None:
         self._table = table
         self._page = page
+        self._protects_page = protects_page
         self._cases = cases
         self._settings = settings
         self._files_of = files_of
         self._journal = journal_of(table)
-        lines = list(_read_lines(self._journal))
-        self._resumes = bool(lines) and lines[0].get("settings") == settings
-        self._earlier = {line["scan"]: line for line in lines if self._resumes and "scan" in line}
-        if overwrite:
-            return
-        remedy = "choose another --out, or add --overwrite"
-        if lines and not self._resumes:
-            raise InputError(f"{table.parent}: has an unfinished prediction with another model or options; {remedy}")
-        begun = {name for line in lines for name in line.get("cases", ())}
-        foreign = [path for case in cases if case.name not in begun for path in files_of(case)]
-        for path in foreign if self._resumes else (*foreign, table):
-            if path.exists():
-                raise InputError(f"{path}: exists already; {remedy}")
+        self._overwrite = overwrite
+        self._resumable()
 
     def predict(
         self, predict_one: Callable[[Case], Prediction], page: RankedPage, log: Log, device: str, notes: list[str]
@@ -92,9 +84,12 @@ class Writer:
         logged_before = len(log.scans)
         with self._opened() as journal:
             keys = {case.name: _key_of(case) for case in self._cases}
-            kept = {name: self._earlier[key] for name, key in keys.items() if self._has_result(key)}
+            earlier = self._resumable()  # another call may have written while the model was loading
+            if not earlier:
+                journal.truncate(0)
+            kept = {name: earlier[name] for name, key in keys.items() if self._has_result(earlier.get(name, {}), key)}
             self._clear([case for case in self._cases if case.name not in kept])
-            _append(journal, {"settings": self._settings, "cases": list(keys)})
+            _append(journal, {"settings": self._settings})
             if kept:
                 log.say(f"resuming: {len(kept)} of {len(keys)} scans have a result already")
             for case in log.with_progress(self._cases, device):
@@ -103,19 +98,22 @@ class Writer:
                     page.restore(line["page"])
                     notes += [each for each in line["notes"] if each not in notes]
                     continue
+                _append(journal, {"case": case.name})
                 try:
                     result = predict_one(case)
                 except Exception as error:  # torch and MONAI raise anything, and the other scans must go on
                     if is_full(error):
                         raise
                     self._clear([case])
+                    _append(journal, {"case": case.name, "files": {}})
                     page.add_failure(case.name, cause_of(error))
                     log.add_failure(case, cause_of(error))
                     continue
                 log.add(result)
-                files = [path.name for path in self._files_of(case) if path.exists()]
+                files = {path.name: _content_of(path) for path in self._files_of(case) if path.exists()}
                 outcome = {"result": asdict(result), "files": files, "page": page.latest, "notes": notes}
-                _append(journal, {"scan": keys[case.name], **outcome})
+                scan = {"case": case.name, "input": result.scan.resolve(), "scan": keys[case.name]}
+                _append(journal, scan | outcome)
         return log.scans[logged_before:]
 
     def finish(self, table: str) -> None:
@@ -123,9 +121,44 @@ class Writer:
         write_file(self._table, table.encode(errors="backslashreplace"))
         self._journal.unlink(missing_ok=True)
 
-    def _has_result(self, key: str) -> bool:
-        return key in self._earlier and all(
-            self._table.with_name(name).exists() for name in self._earlier[key]["files"]
+    def _resumable(self) -> dict[str, dict[str, Any]]:
+        """Return each scan's last line in the journal, if that is of the same model and options.
+
+        Raises:
+            InputError: Going on needs `overwrite`.
+        """
+        lines = list(_read_lines(self._journal))
+        resumes = bool(lines) and lines[0].get("settings") == self._settings
+        earlier = {line["case"]: line for line in lines if resumes and "case" in line}
+        if self._overwrite:
+            return earlier
+        folder, remedy = self._table.parent, "choose another --out, or add --overwrite"
+        if lines and not resumes:
+            raise InputError(f"{folder}: has an unfinished prediction with another model or options; {remedy}")
+        inputs = {Path(first_file(case)).resolve() for case in self._cases}
+        if any(Path(line["input"]) not in inputs for line in earlier.values() if "input" in line):
+            raise InputError(f"{folder}: has an unfinished prediction of other scans; {remedy}")
+        if foreign := next(self._foreign_files(earlier), None):
+            raise InputError(f"{foreign}: exists already; {remedy}")
+        return earlier
+
+    def _foreign_files(self, earlier: Mapping[str, dict[str, Any]]) -> Iterator[Path]:
+        """Yield the files that would be replaced, although the interrupted call has not written them as they are."""
+        for case in self._cases:
+            line = earlier.get(case.name, {"files": {}})
+            if "files" not in line:  # the interruption came while this scan's files were being written
+                continue
+            for path in filter(Path.exists, self._files_of(case)):
+                if line["files"].get(path.name) != _content_of(path):
+                    yield path
+        if self._table.exists():
+            yield self._table
+        if self._protects_page and not earlier and self._page.exists():
+            yield self._page
+
+    def _has_result(self, line: dict[str, Any], key: str) -> bool:
+        return line.get("scan") == key and all(
+            _content_of(self._table.with_name(name)) == content for name, content in line["files"].items()
         )
 
     def _clear(self, cases: Sequence[Case]) -> None:
@@ -148,8 +181,6 @@ class Writer:
             if journal.tell():  # a killed call may have left a converted scan
                 for scratch in list(folder.glob(f"{SCRATCH_PREFIX}*/")):
                     shutil.rmtree(scratch)
-            if not self._resumes:
-                journal.truncate(0)
             yield journal
 
 
@@ -177,6 +208,10 @@ def _key_of(case: Case) -> str:
             files = [each for path in case.files for each in (path, *companions(path))]
         versions = [(status.st_size, status.st_ctime_ns) for status in map(Path.stat, files)]
     return _digest(case.name, case.images, case.grid_channel, versions)
+
+
+def _content_of(path: Path) -> str:
+    return digest_file(path).digest.hex() if path.is_file() else ""
 
 
 def _digest(*parts: object) -> str:

@@ -1,5 +1,7 @@
 """An interrupted prediction leaves no table, and the same call finishes it with the same results."""
 
+import shutil
+
 import numpy as np
 import pytest
 from PIL import Image
@@ -76,3 +78,25 @@ def test_only_the_results_of_unchanged_scans_and_options_are_kept(tmp_path):
 
     assert (out / "a.nii.gz").stat().st_mtime_ns == written
     assert not (out / "b.nii.gz").exists()
+
+
+def test_resuming_neither_deletes_nor_adopts_the_files_of_a_user(tmp_path):
+    model, scans, out = interrupted(tmp_path, segmenter)
+    predicted = (out / "a.nii.gz").read_bytes()
+    (out / ".scratch-notes").mkdir()
+    for name in ("c.nii.gz", "c.png", "volumes.csv", "b.nii.gz"):
+        (out / name).write_text("made by hand")
+        assert models.predict(model, scans, "--out", out) == 2
+        assert (out / name).read_text() == "made by hand"
+        (out / name).unlink()
+    (out / "a.nii.gz").write_text("of another model")
+
+    assert models.predict(model, scans, "--out", out, "--overwrite") == 0
+
+    assert (out / "a.nii.gz").read_bytes() == predicted
+    assert (out / ".scratch-notes").exists()
+
+
+def test_other_scans_of_the_same_names_do_not_replace_unfinished_results(tmp_path):
+    model, scans, out = interrupted(tmp_path, segmenter)
+    assert models.predict(model, shutil.copytree(scans, tmp_path / "others"), "--out", out) == 2
