@@ -18,13 +18,14 @@ PLAN = "plan.json"
 MODEL = "model.safetensors"
 LOCAL = "local.safetensors"
 SCORES = "scores.json"
+GRID = "grid.json"
 CASES = "cases.csv"
 LABELS = "label-check.json"
 LABELS_PAGE = "labels.html"
 """The file name of the HTML page that the command line renders from label-check.json. The gateway does not store it."""
 
-FILES = (PLAN, MODEL, LOCAL, SCORES, CASES, LABELS)
-"""The files that a kept model can have. The site's trainer adds the last four, which are not sent to the hub."""
+FILES = (PLAN, MODEL, LOCAL, SCORES, CASES, LABELS, GRID)
+"""The files that a kept model can have. The site's trainer adds the last five, which are not sent to the hub."""
 
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 Probability = Annotated[float, Field(ge=0, le=1)]
@@ -88,6 +89,12 @@ class Score(_Stored):
 
 class Scores(RootModel[dict[str, dict[str, Score]]]):
     """The contents of `scores.json`: the site's scores by split and then by metric."""
+
+
+class Grid(_Stored):
+    """The contents of `grid.json`: the channel onto whose grid the training scans were resampled."""
+
+    resample_to: str
 
 
 class Listing(_Stored):

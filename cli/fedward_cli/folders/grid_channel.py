@@ -8,16 +8,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedward_autoconfig.channels import RGB
-from fedward_cli.records import Record, parse, write_record
+from fedward_cli.records import parse
+from fedward_protocol.files import write_file
+from fedward_protocol.kept_models import GRID, RECEIPT, Grid
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
 
-_FILE = "configs/grid.json"
+_FILE = f"configs/{GRID}"
 """It has a file of its own, because earlier releases refuse an unknown field in `configs/fedward.json`."""
-
-
-class _Grid(Record):
-    resample_to: str
 
 
 def write_grid_channel(bundle: Path, plan: Plan, folders: Iterable[Path]) -> None:
@@ -29,17 +27,18 @@ def write_grid_channel(bundle: Path, plan: Plan, folders: Iterable[Path]) -> Non
         with suppress(RefusedError):  # that site's trainer has reported it
             channels.update(_declared_channels(folder, plan))
     if channels:
-        write_record(bundle / _FILE, _Grid(resample_to=max(sorted(channels), key=channels.__getitem__)))
+        grid = Grid(resample_to=max(sorted(channels), key=channels.__getitem__))
+        write_file(bundle / _FILE, grid.model_dump_json(by_alias=True) + "\n")
 
 
-def read_grid_channel(bundle: Path) -> str:
-    """Return the channel that a bundle records, or "".
+def read_grid_channel(folder: Path) -> str:
+    """Return the channel that a bundle or a site's copy of a model records, or "".
 
     Raises:
         InputError: The record is damaged.
     """
-    path = bundle / _FILE
-    return parse(_Grid, path.read_bytes(), str(path)).resample_to if path.is_file() else ""
+    path = folder / (GRID if (folder / RECEIPT).exists() else _FILE)
+    return parse(Grid, path.read_bytes(), str(path)).resample_to if path.is_file() else ""
 
 
 def _declared_channels(folder: Path, plan: Plan) -> list[str]:

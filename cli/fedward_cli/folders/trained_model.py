@@ -186,7 +186,9 @@ def _find(path: Path) -> TrainedModel:
         path = path.parent
     if (path / RECEIPT).exists():
         plan, weights, thresholds = read_folder(path)
-        return TrainedModel(plan, weights, has_local_layers=True, thresholds=thresholds)
+        return TrainedModel(
+            plan, weights, has_local_layers=True, thresholds=thresholds, grid_channel=read_grid_channel(path)
+        )
     run = Folder(path)
     if not _has_plan(run):
         bundle = run.bundle if run.bundle.is_dir() else run.out

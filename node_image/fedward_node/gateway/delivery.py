@@ -27,7 +27,18 @@ from fedward_protocol.backoff import Backoff
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.files import refusing_when_full
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.kept_models import CASES, DEFAULT_KEEP, LABELS, LOCAL, MODEL, PLAN, SCORES, KeptFile, Receipt
+from fedward_protocol.kept_models import (
+    CASES,
+    DEFAULT_KEEP,
+    GRID,
+    LABELS,
+    LOCAL,
+    MODEL,
+    PLAN,
+    SCORES,
+    KeptFile,
+    Receipt,
+)
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import chunk_data
@@ -42,6 +53,7 @@ PATIENCE_S = 40.0
 _HEARTBEAT_S = 2.0
 _BACKOFF = Backoff(first=0.2, cap=2.0)
 _MOST_SCORES_NBYTES = 1 << 20
+_MOST_GRID_NBYTES = 1 << 10
 _MOST_CASES_NBYTES = 64 << 20
 
 _log = logging.getLogger(__name__)
@@ -259,7 +271,7 @@ def _kept_file(announced: pb.ModelRef) -> KeptFile:
 
 def _own_files(token: JobToken, receipt: Receipt) -> dict[str, int]:
     """Return the size limit in bytes, by file name, of each file that a trainer may store with the delivered model."""
-    limits = {SCORES: _MOST_SCORES_NBYTES}
+    limits = {SCORES: _MOST_SCORES_NBYTES, GRID: _MOST_GRID_NBYTES}
     if receipt.needs_local:
         limits[LOCAL] = receipt.model.nbytes
     if token.keep_case_scores:

@@ -127,7 +127,8 @@ class Agent:
         self._state = State(assignment.state, assignment.plan)
         self._folder = assignment.state
         self._evaluations = Evaluations(assignment.state, assignment.plan)
-        self._handover = Handover(gateway, assignment.state, backoff)
+        has_channels = self._plan.model.is_built_in and len(self._plan.data.modalities) > 1
+        self._handover = Handover(gateway, assignment.state, backoff, assignment.data if has_channels else None)
         self._cohort: CohortKeeper | None = None
         if assignment.data is not None:
             self._cohort = CohortKeeper(gateway, self._plan, assignment.data, assignment.state, assignment.job_token)

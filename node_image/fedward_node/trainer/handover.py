@@ -12,7 +12,7 @@ import grpc
 from fedward_node.trainer.session import GatewayClient, explain
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.files import digest_file, write_file
-from fedward_protocol.kept_models import CASES, LABELS, LOCAL, SCORES, Score, Scores
+from fedward_protocol.kept_models import CASES, GRID, LABELS, LOCAL, SCORES, Grid, Score, Scores
 from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import CHUNK
@@ -32,9 +32,11 @@ class Handover:
     Args:
         state: the trainer's state folder; the program's own is `program` in it.
         backoff: the pauses between tries.
+        data: the data set's folder, if its "resampleTo" is to be stored with the model.
     """
 
-    def __init__(self, gateway: GatewayClient, state: Path, backoff: Backoff) -> None:
+    def __init__(self, gateway: GatewayClient, state: Path, backoff: Backoff, data: Path | None = None) -> None:
+        self._data = data
         self._gateway = gateway
         self._state = state
         self._backoff = backoff
@@ -43,7 +45,7 @@ class Handover:
         """Send the gateway those of the site's files that it requests in `finish`, to store with the delivered model.
 
         They can be the layers in `model.local`, the model's `evaluations` by split, the `table` of each case's scores,
-        and the findings about doubtful labels.
+        the findings about doubtful labels, and the channel that gives the grid.
         """
         delivered = finish.model.round
         try:
@@ -56,8 +58,15 @@ class Handover:
                 await self._send(CASES, table, delivered)
             if LABELS in finish.kept_files and findings_path(self._state).exists():
                 await self._send(LABELS, findings_path(self._state), delivered)
+            if GRID in finish.kept_files and self._data is not None:
+                await self._send_grid(self._data, delivered)
         except OSError as error:
             _log.error("the site's own files are not kept with the model: %s", error)
+
+    async def _send_grid(self, data: Path, delivered: int) -> None:
+        if channel := await asyncio.to_thread(_grid_channel, data):
+            write_file(self._state / GRID, Grid(resample_to=channel).model_dump_json(by_alias=True) + "\n")
+            await self._send(GRID, self._state / GRID, delivered)
 
     async def _send_local(self, delivered: int) -> None:
         paths = (self._state / "program").glob(f"local-{'[0-9]' * 5}.safetensors")
@@ -82,6 +91,16 @@ class Handover:
                 break
             await asyncio.sleep(self._backoff.after(failures))
         _log.error("%s is not kept with the model: %s", name, refused, extra={"reason": refused.reason.value})
+
+
+def _grid_channel(data: Path) -> str:
+    from fedward_imaging.datasets.description import find_description  # most jobs need no reader of data sets here
+    from fedward_imaging.datasets.files import walk
+
+    try:
+        return find_description(data, walk(data)[0]).grid_channel
+    except RefusedError:  # the data set has changed since the training read it
+        return ""
 
 
 def _scores(evaluations: Mapping[str, pb.Evaluation | None]) -> Scores:

@@ -9,7 +9,12 @@ from types import SimpleNamespace
 import pytest
 from tests.unit.node.factories import DAY, MIB, refusal_of
 
+from fedward_cli.folders.grid_channel import read_grid_channel
+from fedward_cli.folders.site_copy import write_folder
+from fedward_cli.models.stores import open_store
 from fedward_node.gateway import delivery
+from fedward_node.trainer.handover import Handover
+from fedward_protocol.backoff import Backoff
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
@@ -171,7 +176,7 @@ async def test_a_transfer_gives_way_when_others_fill_the_disk(site, hub, monkeyp
 
 async def test_a_trainer_adds_only_the_files_that_job_and_policy_allow(site):
     assert await refusal_of(hand_over(site, "scores.json", b"{}")) is Reason.MODEL_UNKNOWN
-    assert (await complete(site)).kept_files == ["scores.json"]
+    assert set((await complete(site)).kept_files) == {"scores.json", "grid.json"}
     before = files(site)
     for name in ("model.safetensors", "../scores.json", "local.safetensors", "cases.csv"):
         assert await refusal_of(hand_over(site, name, b"x")) is Reason.MALFORMED
@@ -189,3 +194,17 @@ async def test_a_refusal_reaches_a_client_that_is_still_writing(site):
     stub = site.stub()
     for _ in range(20):  # a plain `grpc.aio` channel loses the reason only in some calls
         assert await refusal_of(stub.KeepFile(iter(parts), metadata=site.metadata())) is Reason.MODEL_UNKNOWN
+
+
+async def test_a_hospitals_copy_knows_the_grid_of_its_training_scans(site, tmp_path):
+    (tmp_path / "scans").mkdir()
+    (tmp_path / "scans/dataset.json").write_text('{"resampleTo": "t2w"}')
+    client = SimpleNamespace(
+        read_token=site.metadata, keep_file=lambda token, parts: site.stub().KeepFile(parts, metadata=token)
+    )
+    handover = Handover(client, tmp_path, Backoff(first=0.1, cap=0.1), tmp_path / "scans")
+
+    await handover.run(await complete(site), {}, None)
+
+    write_folder(open_store(None, site.folder / "gateway"), receipts(site)[0], tmp_path / "copy")
+    assert read_grid_channel(tmp_path / "copy") == "t2w"
