@@ -131,23 +131,24 @@ def _origins(folders: Iterable[Path]) -> dict[Snapshot, Path]:
     while waiting := waiting - seen:
         site = min(waiting)
         seen.add(site)
-        if origin := _origin_of(site):
+        for origin in _origins_of(site):
             found[origin] = site.parent
             waiting.add(Path(origin.source))
     return found
 
 
-def _origin_of(site: Path) -> Snapshot | None:
-    """Return a site's origin with the source's present path; None if it is no copy, or the source cannot be found."""
+def _origins_of(site: Path) -> list[Snapshot]:
+    """Return a site's origin for each place where its source is found; none if it is no copy.
+
+    There are two places if a folder with the source and its sites has been duplicated. Either may get an opt-out.
+    """
     mark = next(filter(os.path.isfile, (site / _ORIGIN_FILE, site.parent / _ORIGIN_FILE)), None)
     if mark is None:
-        return None
+        return []
     origin = parse(Snapshot, mark.read_bytes(), str(mark))
     places = (site / path for path in (origin.source, origin.relative_source) if path)
-    source = next((place for place in places if os.access(place, os.R_OK) and place.is_dir()), None)
-    if source is None:
-        return None
-    return origin.model_copy(update={"source": str(source.resolve())})
+    sources = {place.resolve() for place in places if os.access(place, os.R_OK) and place.is_dir()}
+    return [origin.model_copy(update={"source": str(source)}) for source in sorted(sources)]
 
 
 def outdated_copy(sites: Path, origin: Origin) -> InputError:

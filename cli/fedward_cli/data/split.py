@@ -17,6 +17,7 @@ from fedward_cli.data.options import Progress, data_section, no_progress, wanted
 from fedward_cli.data.staging import check_empty, remove_remnants, staged
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.cases import TEST as TEST
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice
 from fedward_imaging.datasets.names import normal_name
@@ -160,6 +161,8 @@ def split_dataset(
                 classes.write_table(group, Path(staging, name), with_split=name != TEST)
             names = write_subset(original, written, Path(staging, name), partial(progress, "copying", len(cases)))
             mark_as_copy(Path(staging, name), snapshot)
+            if name == TEST and not test:
+                Path(staging, name, OPTIONAL_TEST).touch()
             counts = {title: _counts(each, group) for title, each in shown.items()}
             parts[name] = Part(out / name, names, len({case.patient for case in group}), counts)
     notices += dataset.opt_out_notices()

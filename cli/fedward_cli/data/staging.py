@@ -14,6 +14,7 @@ from fedward_cli.data.copies import unmark_deleted_copy
 from fedward_cli.errors import InputError
 
 _PREFIX = ".incomplete-"
+_RANDOM_LETTERS = 8
 _MOVING = ".moving"
 """Lists the folders that are being moved into place, so that those which have arrived count as remnants too."""
 
@@ -43,13 +44,17 @@ def staged(out: Path) -> Iterator[Path]:
 def remove_remnants(out: Path) -> None:
     """Delete the copies that a killed command has left in `out`, and the record of sites that have been deleted.
 
+    Nothing is deleted if the folder holds anything else, because it may then be the wrong one.
+
     Raises:
         InputError: The command is still running.
     """
     if out.is_dir():
         with _locked(out):
-            for staging in list(out.glob(f"{_PREFIX}*/")):
-                _discard(staging)
+            stagings = list(out.glob(f"{_PREFIX}{'[a-z0-9_]' * _RANDOM_LETTERS}/"))
+            if set(out.iterdir()) == {path for each in stagings for path in (each, *_arrived(each))}:
+                for staging in stagings:
+                    _discard(staging)
             unmark_deleted_copy(out)
 
 
@@ -59,12 +64,17 @@ def check_empty(out: Path) -> None:
         raise InputError(f"{out}: exists and is no empty folder; nothing is overwritten, so choose another")
 
 
+def _arrived(staging: Path) -> list[Path]:
+    """Return the sites that an unfinished command has moved into place already."""
+    if not (staging / _MOVING).exists():
+        return []
+    names = (staging / _MOVING).read_text(encoding="utf-8").splitlines()
+    return [path for path in staging.parent.iterdir() if path.name in names and not (staging / path.name).exists()]
+
+
 def _discard(staging: Path) -> None:
-    if (staging / _MOVING).exists():
-        names = (staging / _MOVING).read_text(encoding="utf-8").splitlines()
-        for path in list(staging.parent.iterdir()):
-            if path.name in names and not (staging / path.name).exists():
-                shutil.rmtree(path)
+    for site in _arrived(staging):
+        shutil.rmtree(site)
     shutil.rmtree(staging)
 
 

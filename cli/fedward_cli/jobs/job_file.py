@@ -56,6 +56,10 @@ _KINDS: dict[str, type[Resource]] = {
 }
 _METHODS_OF_SITES = {"fedprox": "training.proximal=0.01", "fedbn": f"'model.local=[\"{BATCH_NORMS}\"]'"}
 """The setting for each published method that users look for among the aggregation rules."""
+_TEST_OMITTED = (
+    "the data set's own test cases are left out, because model.local or evaluation.externalSites excludes the "
+    "external site test; do not compare these scores with published ones"
+)
 _Kind = TypeVar("_Kind", FederatedSite, SitePolicy, ConfigMap)
 
 
@@ -77,6 +81,7 @@ class JobFile:
         ancestors: The jobs that are known to have trained `model.initial`.
         has_earlier_cohorts: Whether the ancestors' patients are recorded on this machine, so that they keep their
             split.
+        omits_declared_test: Whether the folder `test` of its folder of sites is left out.
     """
 
     path: Path
@@ -93,6 +98,7 @@ class JobFile:
     is_full_by_default: bool = False
     ancestors: tuple[Ancestor, ...] = ()
     has_earlier_cohorts: bool = False
+    omits_declared_test: bool = False
 
     @property
     def needs_hub(self) -> bool:
@@ -152,6 +158,8 @@ class JobFile:
         If only a hub can resolve the plan, only the spec is checked, which finds fewer of them.
         """
         of_spec = [warning] if (warning := assumed_direction(self.job.spec)) else []
+        if self.omits_declared_test:
+            of_spec.append(_TEST_OMITTED)
         if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
             return of_spec
         given = self.configuration.given if self.configuration else given_fields(self.job.spec)
@@ -273,7 +281,8 @@ def changed_job(job: JobFile, overrides: Sequence[Override | str], folders: Mapp
     Raises:
         InputError: With everything that is wrong.
     """
-    return _load(job.path, deepcopy(list(job.documents)), overrides, folders)
+    changed = _load(job.path, deepcopy(list(job.documents)), overrides, folders)
+    return replace(changed, omits_declared_test=job.omits_declared_test)
 
 
 def _load(

@@ -12,6 +12,8 @@ from fedward_cli.errors import InputError
 
 SITES_RULE = "each sub-folder is a site if all have their own dataset.json or labels.csv, and only `test` names a split"
 """The rule of `sites_in`, as error messages state it."""
+OPTIONAL_TEST = ".optional"
+"""Marks a folder `test` that `data split` wrote without `--test`, so a job that cannot use it leaves it out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +27,11 @@ class SiteFolders:
 
     training: dict[str, Path] = field(default_factory=dict)
     external: dict[str, Path] = field(default_factory=dict)
+
+    def without_optional_test(self) -> SiteFolders:
+        """Return the sites without an external one that is marked with `OPTIONAL_TEST`."""
+        external = {name: path for name, path in self.external.items() if not (path / OPTIONAL_TEST).exists()}
+        return SiteFolders(self.training, external)
 
     def joined(self, other: SiteFolders, origin: str) -> SiteFolders:
         """Return the sites of both.

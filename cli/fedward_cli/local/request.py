@@ -28,6 +28,9 @@ class Request:
     """What a user asks to run.
 
     A folder of sites, such as `data split` writes, can stand in `source`, among the options in `sites`, or be `sites`.
+
+    Attributes:
+        omits_optional_test: Whether to leave out the test cases that `data split` has copied without being asked.
     """
 
     source: Path | None
@@ -42,11 +45,17 @@ class Request:
     train_alone: bool = False
     targets: Sequence[str] = ()
     root: Path | None = None
+    omits_optional_test: bool = False
 
     @property
     def program(self) -> Path | None:
         """The job file, training program or bundle; None if the source is missing or is a folder of sites."""
         return None if self._sites_of_source() else self.source
+
+    @property
+    def has_optional_test(self) -> bool:
+        """Whether `omits_optional_test` would leave out a site."""
+        return replace(self, omits_optional_test=True).folders() != self.folders()
 
     def folders(self) -> SiteFolders:
         """Return the data of all sites that the request names. Those inside a job file are not among them.
@@ -61,6 +70,8 @@ class Request:
             origin, external = "external_sites", named_sites(self.external_sites, "external_sites")
         else:
             origin, external = "--external-site", parse_sites(self.external_sites, "--external-site")
+        if self.omits_optional_test or found.external.keys() & external.keys():
+            found = found.without_optional_test()
         found = found.joined(SiteFolders(external=external), origin)
         self._check_external(found.training, found.external)
         return found
@@ -83,6 +94,9 @@ class Request:
         changes = [*self._shorthands(sorted(sites.external)), *self.overrides]
         spec = None if program else sourceless_spec(resumed, self._targets())
         job = load_job(program, changes, folders, self.arguments, spec=spec, include=self.include, root=self.root)
+        lacks_external = sites.external.keys() - set(job.job.spec.evaluation.external_sites or ())
+        if (job.job.spec.model.local or lacks_external) and self.has_optional_test:
+            return self.job_without_optional_test(resumed)
         self._check_test_part(job)
         if self.effort is None:
             return job
@@ -92,6 +106,11 @@ class Request:
             )
         effort = Override("model.auto.effort", self.effort, "--effort")
         return load_job(program, [*changes, effort], folders, spec=spec)
+
+    def job_without_optional_test(self, resumed: Path | None = None) -> JobFile:
+        """Load the job without the test site that `data split` has written unasked, and with a warning about that."""
+        job = replace(self, omits_optional_test=True).job(resumed)
+        return replace(job, omits_declared_test=True)
 
     def job_to_run(self, out: Path | None) -> JobFile:
         """Load the job to run, taking into account an earlier run that it may resume.

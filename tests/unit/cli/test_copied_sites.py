@@ -15,8 +15,11 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.site_folders import sites_in
+from fedward_cli.local.compare.comparing import compare
+from fedward_cli.local.compare.variants import choose_variants, parse_variants
 from fedward_cli.local.outdated import mark_outdated_copies
 from fedward_cli.local.request import Request
+from fedward_cli.terminal.view import View
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 
@@ -56,8 +59,9 @@ def test_an_opt_out_at_the_source_stops_a_run_even_on_a_site_that_was_moved(stud
     assert "opt-outs" in fedward("run", f"--site=north={moved}", "--out", tmp_path / "run", code=2)
 
 
-def test_a_source_that_has_moved_with_its_copies_is_still_followed(study):
-    moved = study.rename(study.with_name("renamed"))
+@pytest.mark.parametrize("move", [shutil.move, shutil.copytree])
+def test_a_source_that_has_moved_with_its_copies_is_still_followed(study, move):
+    moved = move(study, study.with_name("renamed"))
     check_copies([moved / "sites/north"])
     (moved / "all/opt-out.txt").write_text("case001\n")
     with pytest.raises(InputError, match="opt-outs"):
@@ -229,3 +233,48 @@ def test_a_running_split_is_not_taken_for_a_remnant(tmp_path):
 
     split_dataset(source, tmp_path / "sites", sites=2, progress=split_again)
     assert len(list(tmp_path.glob("sites/*/images/*"))) == len(NAMES)
+
+
+def test_a_split_into_the_wrong_folder_deletes_nothing_there(tmp_path):
+    own = write(tmp_path / "home/.incomplete-download")
+    (tmp_path / "home/notes.txt").touch()
+    fedward("data", "split", write(tmp_path / "all"), tmp_path / "home", code=2)
+    assert own.exists()
+
+
+FEDBN = "model.local=['*.norm*']"
+
+
+@pytest.mark.parametrize("setting", [FEDBN, "evaluation.externalSites=[south]"])
+def test_a_job_that_cannot_use_the_declared_test_cases_runs_without_them_as_in_0_7(tmp_path, setting):
+    in_lists(tmp_path / "all")
+    split_dataset(tmp_path / "all", tmp_path / "sites", sites=2)
+    split_dataset(tmp_path / "all", tmp_path / "asked", sites=2, test=0.2)
+
+    job = configure_job(Request(tmp_path / "sites", (), overrides=[setting]).job(), print)
+
+    assert set(job.plan().sites) == {"north", "south"}
+    assert any("own test cases are left out" in each for each in job.cautions())
+    with pytest.raises(InputError, match="externalSites"):
+        splits_of_a_job(tmp_path / "asked", overrides=[setting])
+
+
+def test_an_external_site_of_the_name_test_replaces_the_declared_test_cases(tmp_path):
+    in_lists(tmp_path / "all")
+    split_dataset(tmp_path / "all", tmp_path / "sites", sites=2)
+    job = Request(tmp_path / "sites", (), external_sites={"test": write(tmp_path / "own", TEST)}).job()
+    assert job.data_folder("test") == tmp_path / "own"
+
+
+def test_all_variants_beside_fedbn_are_tested_at_the_sites(tmp_path):
+    in_lists(tmp_path / "all")
+    variants = choose_variants(None, parse_variants([f"fedbn:{FEDBN}"]), ["fed*"])
+    plans = []
+
+    def only_plan(job, *_, **__):
+        plans.append(configure_job(job, print).plan())
+        raise InputError("not trained")
+
+    compare(Request(tmp_path / "all", ()), variants, tmp_path / "out", only_plan, View, simulated_sites=2)
+
+    assert [(set(each.sites), each.data.test_fraction) for each in plans] == [({"north", "south"}, 0.2)] * 2

@@ -79,7 +79,7 @@ def compare(
         if simulated_sites is not None:
             request = with_simulated_sites(request, simulated_sites, out, say)
         has_own_policies = not request.folders().training
-        job = _with_test_patients(request.job(), say)
+        job = _with_test_patients(_job_for_all(request, variants), say)
         folders = job.data_folders().values()
         check_copies(folders)
         federated = cache(partial(_configured, job, out, say))
@@ -122,6 +122,15 @@ def _check_sites(request: Request) -> None:
             f"{source}: is no folder of sites. To divide one data set into simulated hospitals, add --sites NUMBER; "
             "for real hospitals, give --site NAME=DIR for each"
         )
+
+
+def _job_for_all(request: Request, variants: Sequence[Variant]) -> JobFile:
+    """Return the requested job, without an optional test site if that could not score one of the variants."""
+    job = request.job()
+    specs = (changed_job(job, each.overrides, {}).job.spec for each in variants)
+    if request.has_optional_test and any(spec.model.local for spec in specs):
+        return request.job_without_optional_test()
+    return job
 
 
 def _with_test_patients(job: JobFile, say: Callable[[str], None]) -> JobFile:
