@@ -14,7 +14,7 @@ largest:
 small:
   title: a small site alone
   training: alone
-  site: 9  # lower this rank if you have fewer sites
+  site: 0.67  # two thirds down that ranking, such as the 9th of 13
 share-10:
   title: federated, sharing 10 %
   set:

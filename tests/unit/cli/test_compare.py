@@ -201,6 +201,6 @@ def test_options_add_to_the_variants_of_a_file():
 
     small, shared, prox = choose_variants(EXAMPLE, added, ["prox, small", "shared-*"])
 
-    assert (small.kind, small.site, small.overrides[0].value) == ("alone", 9, 2)
+    assert (small.kind, small.site, small.overrides[0].value) == ("alone", 0.67, 2)
     assert (shared.kind, len(shared.overrides)) == ("federated", 2)
     assert [each.value for each in prox.overrides] == [0.1, ["*.bn*"]]

@@ -2,7 +2,9 @@
 
 import json
 
+import pytest
 from tests.unit.cli import runs
+from tests.unit.cli.test_compare import EXAMPLE
 from tests.unit.imaging.datasets import classified_sites
 from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 
@@ -65,3 +67,12 @@ def test_only_the_plain_federation_and_the_pool_are_one_fit_with_one_step_in_a_r
 
     assert "federated and pooled" in note
     assert Trained("federated", folders["federated"], runs.result()).steps_by_round() == {1: 1, 2: 1}
+
+
+@pytest.mark.parametrize(("count", "rank"), [(2, 2), (4, 3), (13, 9)])
+def test_the_small_site_of_the_example_fits_any_number_of_sites(tmp_path, count, rank):
+    for number in range(1, count + 1):
+        write_site(tmp_path / f"sites/s{number:02}", ["t1"], patients=3)
+    job = Request(tmp_path / "sites", (), test_fraction=0.2).job()
+    (small,) = Design(job, tmp_path / "out", lambda: plan_of(job)).trainings(choose_variants(EXAMPLE, {}, ["small"]), 1)
+    assert small.variant.site == f"s{rank:02}"

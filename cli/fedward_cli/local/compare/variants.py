@@ -47,13 +47,14 @@ class Variant:
         name: the beginning of the names of its runs' folders.
         kind: whether the sites train together, their data are pooled, or one site trains alone.
         site: the site that trains alone: its name, or its rank by the number of patients, 1 for the largest.
+            A number below 1 gives the rank as a share of the number of sites, rounded up.
         overrides: its changes of the job's spec.
         title: its name in tables and figures, if that is not `name`.
     """
 
     name: str
     kind: Kind = FEDERATED
-    site: str | int | None = None
+    site: str | int | float | None = None
     overrides: tuple[Override, ...] = ()
     title: str = ""
 
@@ -68,7 +69,7 @@ class _Entry(BaseModel):
 
     title: str = ""
     training: Kind | None = None
-    site: str | Annotated[StrictInt, Field(ge=1)] | None = None
+    site: str | Annotated[StrictInt, Field(ge=1)] | Annotated[float, Field(gt=0, lt=1)] | None = None
     set: dict[str, Any] = {}
 
 
