@@ -25,22 +25,7 @@ Member = griffe.Object | griffe.Alias
 OFFERED = ("fedward", "fedward_cli.api", "fedward_cli.data.split", "fedward_protocol.plan")
 """The modules that the manual offers to programs. Their names cannot be in `ACCEPTED`, and their defaults must stay."""
 
-_ONE_RULE = "it detected or read one kind of split file; `splits.declared` now follows them all"
-ACCEPTED: dict[str, str] = {
-    "fedward_imaging.datasets.splits.split_files.SPLIT_FILES": _ONE_RULE,
-    "fedward_imaging.datasets.splits.split_files.declared_split": _ONE_RULE,
-    "fedward_imaging.datasets.splits.split_files.fold_notices": _ONE_RULE,
-    "fedward_imaging.datasets.splits.split_files.split_file_paths": _ONE_RULE,
-    "fedward_imaging.datasets.tables.other_tables.with_unread_lists": _ONE_RULE,
-    "fedward_imaging.datasets.unread.file_names.Kind": _ONE_RULE,
-    "fedward_imaging.datasets.unread.file_names.READABLE_ENDINGS": _ONE_RULE,
-    "fedward_imaging.datasets.unread.file_names.Suspect": _ONE_RULE,
-    "fedward_imaging.datasets.unread.file_names.is_examination": _ONE_RULE,
-    "fedward_imaging.datasets.unread.file_names.split_in_name": _ONE_RULE,
-    "fedward_imaging.datasets.unread.file_names.split_of_word": _ONE_RULE,
-    "fedward_imaging.datasets.unread.file_names.suspect_of": _ONE_RULE,
-    "fedward_imaging.datasets.unread.mentions": _ONE_RULE,
-}
+ACCEPTED: dict[str, str] = {}
 """The internal names that have changed since the last release, each with the reason why the old form cannot stay."""
 
 

@@ -77,6 +77,8 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_imaging.datasets.split": "fedward_imaging.datasets.splits.split",
     "fedward_imaging.datasets.split_files": "fedward_imaging.datasets.splits.split_files",
     "fedward_imaging.datasets.unlabelled": "fedward_imaging.datasets.discovery.unlabelled",
+    "fedward_imaging.datasets.unread.file_names": "fedward_imaging.datasets.deprecated.file_names",
+    "fedward_imaging.datasets.unread.mentions": "fedward_imaging.datasets.deprecated.mentions",
     "fedward_imaging.datasets.visits": "fedward_imaging.datasets.splits.visits",
     "fedward_imaging.device": "fedward_imaging.training.device",
     "fedward_imaging.evaluation": "fedward_imaging.segmentation",
@@ -144,8 +146,20 @@ RENAMED: dict[str, str] = {
     "fedward_imaging.datasets.splits.folder_splits.sides_of_folders": (
         "fedward_imaging.datasets.splits.folder_splits.splits_of_folders"
     ),
+    "fedward_imaging.datasets.splits.split_files.SPLIT_FILES": (
+        "fedward_imaging.datasets.deprecated.split_files.SPLIT_FILES"
+    ),
+    "fedward_imaging.datasets.splits.split_files.declared_split": (
+        "fedward_imaging.datasets.deprecated.split_files.declared_split"
+    ),
+    "fedward_imaging.datasets.splits.split_files.fold_notices": (
+        "fedward_imaging.datasets.deprecated.split_files.fold_notices"
+    ),
     "fedward_imaging.datasets.splits.split_files.listed_sides": (
         "fedward_imaging.datasets.splits.split_files.listed_splits"
+    ),
+    "fedward_imaging.datasets.splits.split_files.split_file_paths": (
+        "fedward_imaging.datasets.deprecated.split_files.split_file_paths"
     ),
     "fedward_imaging.datasets.splits.split_names.folder_side": (
         "fedward_imaging.datasets.splits.split_names.folder_split"
@@ -158,6 +172,9 @@ RENAMED: dict[str, str] = {
         "fedward_imaging.datasets.splits.split_names.split_within"
     ),
     "fedward_imaging.datasets.tables.label_table.side_in": "fedward_imaging.datasets.tables.label_table.split_in",
+    "fedward_imaging.datasets.tables.other_tables.with_unread_lists": (
+        "fedward_imaging.datasets.deprecated.split_files.with_unread_lists"
+    ),
     "fedward_imaging.datasets.tables.table_search.are_sides": "fedward_imaging.datasets.tables.table_search.are_splits",
     "fedward_imaging.datasets.tables.table_search.table_side": (
         "fedward_imaging.datasets.tables.table_search.table_split"

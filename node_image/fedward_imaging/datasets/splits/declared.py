@@ -29,7 +29,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 _KEY = "splitFrom"
 _FOLDERS = ("folders",)
 _STRICTEST_FIRST = (TEST, VALIDATION, LEFT_OUT, TRAINING, NOT_TEST)
-_UNCHOSEN_FOLDS = Notice(
+UNCHOSEN_FOLDS = Notice(
     NoticeCode.SPLIT_NOT_APPLIED,
     1,
     "the data set has cross-validation folds, but chooses none, so they do not decide who validates",
@@ -76,7 +76,7 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
         *_disagreements(folder, description, [*stated, layout], trained),
         *_doubts(description, found, splits, trained),
         *_absences(description, deciding, trained.difference(*(each.splits for each in followed))),
-        *([_UNCHOSEN_FOLDS] if has_open_folds and VALIDATION not in splits else []),
+        *([UNCHOSEN_FOLDS] if has_open_folds and VALIDATION not in splits else []),
     ]
     cases = tuple(replace(case, side=split) for case, split in zip(folder.cases, splits, strict=True))
     folder = replace(folder, cases=cases, notices=(*folder.notices, *notices))
@@ -123,12 +123,13 @@ def _with_empty_lists(source: Source, document: object) -> Source:
 
 def _layout(folder: Folder, description: Description, splits: Splits) -> Source:
     name = folder.sources.get("split", "")
-    lists_validation = any(map(description.document.get, VALIDATION_KEYS)) or _lists_folds(description)
+    lists_validation = any(map(description.document.get, VALIDATION_KEYS)) or lists_folds(description)
     is_own = folder.format in LISTED_FORMATS and DESCRIPTION in name and lists_validation and not description.split_from
     return Source(name, (), {at: split for at, split in enumerate(splits) if split is not None}, is_own=is_own)
 
 
-def _lists_folds(description: Description) -> bool:
+def lists_folds(description: Description) -> bool:
+    """Return whether dataset.json gives its training cases the numbers of folds."""
     entries = description.document.get("training")
     return isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
 
@@ -150,7 +151,7 @@ def _choose_folds(sources: Sequence[Source], description: Description) -> tuple[
     for source in sources:
         families[_family(source)].append(source)
     kept: list[Source] = []
-    has_folds = is_chosen = _lists_folds(description)
+    has_folds = is_chosen = lists_folds(description)
     for family in families.values():
         are_folds = len(family) > 1 and (bool(_disputed(family)) or _only_validate(family))
         has_folds |= are_folds

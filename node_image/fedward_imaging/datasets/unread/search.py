@@ -18,7 +18,7 @@ from fedward_imaging.datasets.splits.lists.contents import UnreadableError, read
 from fedward_imaging.datasets.splits.lists.listings import table_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, name_columns
 from fedward_imaging.datasets.splits.lists.search import documents_among
-from fedward_imaging.datasets.unread.file_names import Kind, Suspect, suspect_of
+from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
