@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import compress
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Notice, notice_about
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.splits.lists.wording import plain_split_of
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
 from fedward_imaging.datasets.splits.split_names import folder_split, is_container, split_within
 from fedward_imaging.datasets.words import folders_of
@@ -19,10 +21,12 @@ def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
     All results are None unless the folders hold out some labelled cases and leave others for training.
 
     A plain name such as test or val_images counts by itself. One with further words, such as stress_test, counts only
-    beside the folder of another split.
+    beside the folder of another split. Another word, such as holdout, counts only beside a folder for training.
     """
     folders = [_folders(root, case) for case in cases]
     splits = list(map(folder_split, folders))
+    if TRAINING in splits:
+        splits = [split or _held_out_by(names) for split, names in zip(splits, folders, strict=True)]
     if len(_of_labelled(cases, splits) - {None}) < 2:
         splits = [folder_split(list(filter(is_container, names))) for names in folders]
     found = _of_labelled(cases, splits)
@@ -32,9 +36,11 @@ def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
 
 def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
     """Warn about cases that may be used for training although their folder or file name says validation or test."""
-    splits = [folder_split(_folders(root, case)) for case in cases]
-    by_name = [split_within(stem_of(case.files[0].name)) if case.files else None for case in cases]
-    if not any(splits) and TRAINING in by_name:
+    folders = [_folders(root, case) for case in cases]
+    splits = [folder_split(names) or _held_out_by(names) for names in folders]
+    stems = [stem_of(case.files[0].name) if case.files else "" for case in cases]
+    by_name = list(map(split_within, stems))
+    if not any(splits) and (TRAINING in by_name or _held_out_by(list(compress(stems, by_name)))):
         splits = by_name
     suspects = [
         case.name
@@ -48,6 +54,11 @@ def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice
         'To hold them out, list them under "test" or "validation" in dataset.json, or write {split} for that name '
         'in "scanPath" and "maskPath".',
     )
+
+
+def _held_out_by(names: Sequence[str]) -> str | None:
+    """Return the split of the first name such as holdout, eval or Testdata."""
+    return next((split for split in map(plain_split_of, names) if split in (VALIDATION, TEST)), None)
 
 
 def _folders(root: Path, case: Case) -> list[str]:

@@ -27,6 +27,7 @@ from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.reasons import Reason
 
 _SET_ASIDE = re.compile(r"""set.?aside["']?\s*[:=]\s*(\[[^\]]*|(?:\s*-.*)+|.*)""", re.IGNORECASE)
+_DATE = re.compile(r"20[0-3]\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])")
 _TOP = "at the top of the site's folder"
 _REMEDIES = {
     Kind.EXCLUSIONS: f'list its cases under "setAside" in {DESCRIPTION}, or patients who have withdrawn in {OPT_OUTS}',
@@ -130,6 +131,9 @@ def _excluded_names(suspect: Suspect) -> set[str]:
 def _are_foreign(names: Collection[str], finder: CaseFinder) -> bool:
     """Return whether a list has long numbers unlike any name of a case, such as the hospital's own for its patients."""
     numbers = [name for name in names if re.fullmatch(r"[A-Za-z]{0,3}[-_]?\d{6,}", name)]
+    forms = {re.sub(r"\d", "0", case.name) for case in finder.cases if not case.name.isdecimal()}
+    if any(re.sub(r"\d", "0", name) in forms for name in names):  # it lists removed cases, perhaps with dates
+        numbers = [name for name in numbers if not _DATE.fullmatch(name)]
     own = {name for case in finder.cases for name in (case.name, case.patient or "")}
     return bool(numbers) and not any(re.search(r"\d{5}", name) for name in own)
 

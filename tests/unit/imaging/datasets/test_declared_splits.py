@@ -85,6 +85,13 @@ def root(tmp_path):
         {"wide.txt": [" ".join([f"{word}:", *names]) for word, names in LISTS.items()]},
         {"padded.csv": table("case,split", "{name},{word}\0")},
         {"test.txt": ["10. c20", "11. c21"], "val.txt": ["10 c18", "11 c19", "12 c99"], "train.txt": TRAIN},
+        lists("lists/{}/liver.txt"),
+        lists("ids.{}"),
+        lists("{}Channels_t1.cfg", "../images/{name}.png"),
+        lists("{}.odgt", '{{"fpath_img": "images/{name}.png"}}'),
+        {"nested.json": [{"image": name, "meta": {"split": word}} for name, word in WORDS.items()]},
+        {"usage.csv": [row.replace("test", "Independent test") for row in table("case,usage", "{name},{word}")]},
+        {"Meier/split.json": LISTS},
         {"by_case.json": WORDS},
         {"records.json": {"cases": {name: {"age": 12, "subset": word} for name, word in WORDS.items()}}},
         {"data.json": {word: [{"image": [f"/x/{name}_0000.nii"]} for name in names] for word, names in LISTS.items()}},
@@ -134,6 +141,22 @@ def test_sheets_may_be_named_after_the_splits(root):
         ({"split.json": {"training": NAMES, "validation": []}}, "tttttttttttt", 0),
         ({"split.json": {"training": [], "validation": VAL}}, "--------VV--", 0),
         ({"split.json": [NAMES]}, DRAWN, 1),
+        ({"split.json": {"training": NAMES, "validation": [], "test": TEST}}, TESTED, 1),
+        ({"split.json": LISTS, "tables/meta.csv": ["image_id,split", "c10,test", "c11,train"]}, WHOLE, 1),
+        ({"split.csv": [row.replace("train", "A") for row in table("case,group", "{name},{word}")]}, DRAWN, 1),
+        ({"holdout.txt": ["4711"]}, DRAWN, 1),
+        ({"testdata.txt": TEST}, TESTED, 0),
+        ({"Hold-Out.txt": ["c20, second opinion", "c21, blurred"]}, TESTED, 0),
+        ({"holdout_flags.csv": ["case,holdout", *(f"{name},{name in TEST}" for name in NAMES)]}, TESTED, 0),
+        ({"roles.csv": ["case,role", "c19,", "c20,test", "c21,test"]}, TESTED, 0),
+        ({"short.csv": ["case,set", "c19,Tr", "c20,Ts", "c21,Ts"]}, TESTED, 0),
+        ({"test.xls": b"?", "val.txt": VAL}, "ttttttttVVtt", 1),
+        ({"splits.npz": b"?"}, DRAWN, 1),
+        (lists("{}.txt", "{name} 0.{n}"), DRAWN, 1),
+        ({"sizes.csv": ["train,val,test", "20,10,11"]}, DRAWN, 1),
+        ({"test_labels.txt": ["10 liver", "11 tumour"]}, DRAWN, 1),
+        ({"valid_files.txt": NAMES[1:]}, DRAWN, 1),
+        ({"evaluation.csv": ["case,grade", "c10,1", "c11,2"]}, DRAWN, 1),
         ({"train.txt": TRAIN}, "........----", 0),
         ({"val.txt": VAL}, "ttttttttVVtt", 0),
         ({"test.txt": [*TEST, "cl9"]}, TESTED, 1),
@@ -177,6 +200,7 @@ def test_stray_files_change_nothing(root):
         "train_failed.txt": ["c10", "c11"],
         "test.txt": ["hello"],
         "excluded.txt": ["c77"],
+        "excluded.csv": ["case,date", "c77,20240131"],
         "dataset - Copy.json": {"labels": {"spot": 1}},
         "empty.csv": [",,"],
     }
@@ -232,6 +256,21 @@ def test_the_check_names_the_source_and_one_line_overrides_it(tmp_path):
 def test_a_list_may_name_patients_by_the_start_or_the_number_of_their_cases(tmp_path, name, listed):
     lay_out(tmp_path, f"images/{name}.png", f"masks/{name}.png")
     assert read(tmp_path, {"test.txt": [listed]}) == (TESTED, 0)
+
+
+@pytest.mark.parametrize(
+    ("rest", "held_out", "expected"),
+    [
+        ("Train/c", "holdout/c", (TESTED, 0)),
+        ("Train/c", "testimages/c", (TESTED, 0)),
+        ("all/c", "holdout/c", (DRAWN, 1)),
+        ("normal_", "test_", (DRAWN, 1)),
+    ],
+)
+def test_scans_whose_path_holds_them_out_never_train_unnoticed(tmp_path, rest, held_out, expected):
+    for start, numbers in ((rest, NUMBERS[:10]), (held_out, NUMBERS[10:])):
+        lay_out(tmp_path, start + "{n}.png", start + "{n}_mask.png", numbers)
+    assert read(tmp_path, {}) == expected
 
 
 def test_a_name_means_the_scan_in_the_folder_of_its_split(tmp_path):

@@ -16,6 +16,7 @@ from typing import Any
 
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
 from fedward_imaging.datasets.splits.lists.wording import plain_split_of, split_of
+from fedward_imaging.datasets.splits.split_names import split_named
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_titled_sheets
 from fedward_protocol.datasets.name_index import without_decimals
 from fedward_protocol.datasets.opt_out_files import TEXTS
@@ -25,7 +26,7 @@ Cells = Sequence[str]
 
 _TABLES = (".csv", ".tsv")
 _PICKLES = (".pkl", ".pickle")
-_SETTINGS = (".json", ".jsonl", ".jsonc", ".json5", ".yaml", ".yml", ".toml", ".ini")
+_SETTINGS = (".json", ".jsonl", ".jsonc", ".json5", ".jsn", ".odgt", ".yaml", ".yml", ".toml", ".ini", ".cfg")
 READABLE_ENDINGS = (*TEXTS, *_SETTINGS, *_PICKLES, ".xlsx", ".md", "")
 OTHER_ENDINGS = (
     ".xls",
@@ -39,6 +40,7 @@ OTHER_ENDINGS = (
     ".xml",
     ".mat",
     ".npy",
+    ".npz",
     ".parquet",
 )
 """The endings of the files that may hold a list, but cannot be read."""
@@ -70,14 +72,15 @@ class Block:
 
 
 def format_of(path: Path) -> str:
-    """Return a file's ending in lower case, which is .csv for split.csv.gz."""
+    """Return a file's ending in lower case, which is .csv for split.csv.gz. A list such as ids.test has none."""
     _, dot, ending = path.name.lower().removesuffix(".gz").rpartition(".")
-    return dot + ending if dot else ""
+    return dot + ending if dot and not split_named(ending) else ""
 
 
 def title_of(path: Path) -> str:
     """Return a file's name without its ending."""
-    return path.name.removesuffix(".gz").rsplit(".", 1)[0]
+    name = path.name.removesuffix(".gz")
+    return name.rsplit(".", 1)[0] if format_of(path) else name
 
 
 def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
@@ -182,8 +185,15 @@ def _has_lists(value: Any) -> bool:
 
 
 def _of_records(keys: tuple[str, ...], records: Sequence[Mapping[str, Any]]) -> Block:
+    records = list(map(_with_inner_splits, records))
     header = list(dict.fromkeys(key for record in records[:_FIRST_LINES] for key in record))
     return Block(keys, [[_text(record.get(key)) for key in header] for record in records], header)
+
+
+def _with_inner_splits(record: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Add the fields that name a split one level further down, as in {"meta": {"subset": "test"}}."""
+    inner = (field for each in record.values() if isinstance(each, dict) for field in each.items())
+    return {**{key: value for key, value in inner if isinstance(value, str) and split_named(value)}, **record}
 
 
 def _text(value: Any) -> str:

@@ -22,7 +22,8 @@ from fedward_protocol.datasets.classes import class_name
 
 LEFT_OUT = ""
 
-_CLUE = re.compile(r"train|test|val(?!ue)|h[eo]ld.?out|fold(?!er)|split|partition")
+_CLUE = re.compile(r"train|test|val(?!ue)|h[eo]ld.?out|fold(?!er)|split|partition|\bts\b")
+_FLAG = re.compile(r"^is|(set|split|cohort|out)$", re.IGNORECASE)
 _FOLD = re.compile(r"(cv|k|strat|val|validation)?fold(id|no|number)?|split|partition")
 _FRACTION = re.compile(r"-?\d{0,3}[.,]\d+(e-?\d+)?%?")
 _YES = frozenset({"1", "true", "yes", "y", "x"})
@@ -142,11 +143,12 @@ def _by_cells(table: Listing, split_column: str) -> Iterator[Listing]:
         if len(counts) > _MOST_WORDS or (is_identifier(heading) and not is_certain):
             continue
         is_likely = is_certain or columns.has_role(heading, columns.PERHAPS_SPLIT)
-        read = wording.split_of_cell if is_likely else plain_split_of
+        read = wording.split_of_cell if is_likely or TRAINING in map(plain_split_of, counts) else plain_split_of
         meanings = {cell: read(cell) for cell in counts if columns.class_in(cell)}
         splits = set(filter(None, meanings.values()))
         are_most = 2 * sum(counts[cell] for cell in meanings if meanings[cell]) > sum(counts[cell] for cell in meanings)
-        if (splits and is_likely) or (len(splits) > 1 and are_most):
+        marks_test = list(meanings.values()) == [TEST] and "" in counts
+        if marks_test or (splits and is_likely) or (len(splits) > 1 and are_most):
             # Beside "train", an unknown word such as "external" is no permission to train.
             unknown = LEFT_OUT if TRAINING in splits else None
             yield _of_column(table, column, [meanings[cell] or unknown if cell in meanings else None for cell in cells])
@@ -168,7 +170,7 @@ def _by_flags(table: Listing) -> Iterator[Listing]:
         [(split, column)] = flags.items()
         # A lone "test" may be a laboratory's, and an "is_valid" that most rows have is a check of quality.
         is_quality = split == VALIDATION and 2 * splits.count(split) > len(splits)
-        if split == TRAINING or (table.header[column].lower().startswith("is") and not is_quality):
+        if split == TRAINING or (_FLAG.search(table.header[column]) and not is_quality):
             yield _of_column(table, column, [each or (TEST if split == TRAINING else TRAINING) for each in splits])
 
 

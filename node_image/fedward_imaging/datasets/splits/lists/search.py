@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -22,7 +22,7 @@ from fedward_imaging.datasets.splits.lists.contents import (
 from fedward_imaging.datasets.splits.lists.listings import LEFT_OUT, Listing, read_listings
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, Found
 from fedward_imaging.datasets.splits.lists.wording import NOT_TEST
-from fedward_imaging.datasets.splits.split_names import split_named
+from fedward_imaging.datasets.splits.split_names import split_named, split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table import is_named_labels
 from fedward_imaging.datasets.words import relative_path
@@ -115,24 +115,28 @@ class _Search:
 
     def sources(self, paths: Sequence[Path]) -> Iterator[Source]:
         groups = defaultdict(list)
+        namesakes = Counter((path.parent.parent, path.name) for path in paths if split_named(path.parent.name))
         for path in paths:
             title = title_of(path)
+            name = self._name(path, is_in_other_splits=namesakes[path.parent.parent, path.name] > 1)
             try:
-                listings = read_listings(path, self._name(path), self._column)
+                listings = read_listings(path, name, self._column)
                 is_suspect = not listings and wording.mentions_split(title) and wording.is_plain(title)
             except UnreadableError:
                 listings = []
                 is_suspect = wording.mentions_split(title) or wording.plain_split_of(title) in HELD_OUT
             if is_suspect:
-                yield Source(path.name, (path,), is_own=self._is_own(path), doubt=Doubt.UNREADABLE)
+                absent = {title: wording.split_of(title) or LEFT_OUT}
+                yield Source(path.name, (path,), is_own=self._is_own(path), absent=absent, doubt=Doubt.UNREADABLE)
             for listing in filter(self._is_further, list(filter(self._is_chosen, listings)) or listings):
                 groups[listing.group, listing.has_results].append(listing)
         yield from filter(None, map(self._source, groups.values()))
 
-    def _name(self, path: Path) -> Path:
+    def _name(self, path: Path, *, is_in_other_splits: bool) -> Path:
         """Return the path that names a file's split: lists/test/ids.txt counts as lists/test_ids."""
         name = Path(relative_path(self._root, path)).with_name(title_of(path))
-        if wording.split_of(name.name) or not split_named(name.parent.name) or not wording.is_plain(name.name):
+        may_be_list = wording.is_plain(name.name) or (is_in_other_splits and not re.search(r"\d", name.name))
+        if wording.split_of(name.name) or not split_named(name.parent.name) or not may_be_list:
             return name
         has_scans = any(ending_of(each.name) and path.parent in each.parents for each in self._files)
         return name if has_scans and not is_named_labels(path) else Path(f"{name.parent}_{name.name}")
@@ -197,7 +201,8 @@ class _Search:
         if not words and not is_prose:
             return replace(source, doubt=Doubt.UNREADABLE)
         if first.has_results and not (is_trusted or first.path in self._case_tables):
-            return replace(source, doubt=Doubt.OTHER_PURPOSE) if source.column and TRAINING in words else None
+            may_be_split = TRAINING in words and bool(source.column or wording.is_plain(title_of(first.path)))
+            return replace(source, doubt=Doubt.OTHER_PURPOSE) if may_be_split else None
         if is_prose and not names_most:  # its names may be examples
             return replace(source, doubt=Doubt.OTHER_PURPOSE) if source.splits else None
         are_positions = self._are_positions(source, names)
@@ -210,6 +215,9 @@ class _Search:
         may_be_settings = all(map(SHORT_NUMBER.fullmatch, names)) and not names_most
         may_be_notes = has_details and (len(words) == 1 or words.issubset(HELD_OUT))
         if not (is_plain or self._description.split_from) and (may_be_settings or may_be_notes):
+            return replace(source, doubt=Doubt.OTHER_PURPOSE)
+        are_counts = may_be_settings and _are_counts_or_codes(listings)
+        if not is_trusted and (are_counts or _is_review(listings, names_most=names_most)):
             return replace(source, doubt=Doubt.OTHER_PURPOSE)
         is_meant = is_trusted or (TRAINING in words and not source.contradicted)
         if self._labelled <= source.cases_in(*HELD_OUT) and not is_meant:
@@ -240,3 +248,22 @@ class _Search:
         if source.is_own:
             return source
         return replace(source, splits={**source.splits, **dict.fromkeys(source.cases_in(*withheld), LEFT_OUT)})
+
+
+def _are_counts_or_codes(listings: Sequence[Listing]) -> bool:
+    """Return whether a few small numbers are rather the sizes of the splits, or a legend, than names of cases."""
+    rows = Counter(split for each in listings for split in each.splits if split)
+    if len(rows) > 1:
+        return rows[TRAINING] == 1
+    first = listings[0]
+    is_table = len(first.header) > 1 and (first.has_details or any(first.header))
+    return is_table and not any(map(columns.is_identifier, first.header))
+
+
+def _is_review(listings: Sequence[Listing], *, names_most: bool) -> bool:
+    """Return whether a lone list rather judges the scans, as valid_files.txt or a reader's evaluation.csv does."""
+    if any(each.column is not None or set(each.splits) - {VALIDATION} for each in listings):
+        return False
+    title = title_of(listings[0].path)
+    has_synonym = bool(wording.split_of(title)) and not split_within(title)
+    return names_most or (has_synonym and listings[0].has_details)

@@ -17,7 +17,9 @@ _SYNONYMS = {
     **dict.fromkeys(("dev", "eval", "evaluation", "tune", "tuning"), VALIDATION),
     "development": NOT_TEST,
 }
-_GLUED = re.compile(r"\b(train|val|test|holdout)(?=(val(id)?|test|list|ids|cases|patients|files|data|split)+\b)")
+_GLUED = re.compile(
+    r"\b(train|val|test|holdout)(?=(val(id)?|test|list|ids|cases|patients|files|images|data|set|split)+\b)"
+)
 _FILLER = re.compile(
     r"(case|patient|subject|image|img|scan|volume|vol|file|filename|path|name|id|key|list|set|subset|data|dataset"
     r"|label|split|fold|cohort|group)s?|internal|external|public|private|official|final|txt|csv|\w"
