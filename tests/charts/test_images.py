@@ -23,6 +23,7 @@ def charts(tmp_path_factory):
     return folder
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("part", "registry", "image", "ending", "is_pinned"),
     [

@@ -47,6 +47,7 @@ def test_a_saved_job_is_explicit_and_keeps_what_the_user_set(encoding, tmp_path,
     assert str(tmp_path) not in (tmp_path / "job.yaml").read_text()
 
 
+@pytest.mark.heavy
 def test_effort_sets_the_length_of_automatic_jobs_only(tmp_path, command, documents):
     site = write_site(tmp_path / "north")
     for effort in ("quick", "full"):
@@ -131,6 +132,7 @@ def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_
     assert "TrainedWithoutWeights" in {each.code for each in findings_of(runs.result(), tmp_path / "out")}
 
 
+@pytest.mark.heavy
 def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(tmp_path, monkeypatch, capsys):
     copy = tmp_path / "weights" / RESNET_18.name / "model.safetensors"
     copy.parent.mkdir(parents=True)
@@ -142,6 +144,7 @@ def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(t
     assert "training uses a ResNetUNet" in capsys.readouterr().out
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("available", [None, RESNET_18])
 def test_missing_weights_change_the_network_and_nothing_that_it_does_not_affect(available, tmp_path, monkeypatch):
     if available:
@@ -157,6 +160,7 @@ def test_missing_weights_change_the_network_and_nothing_that_it_does_not_affect(
     assert (plan.training.resized_shape, plan.training.optimizer.name) == ((96, 96), "Muon")
 
 
+@pytest.mark.heavy
 @pytest.mark.torch
 def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
@@ -168,6 +172,7 @@ def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
     assert configure_job(job, print).plan().model.network == first.model.network
 
 
+@pytest.mark.heavy
 def test_a_job_continues_from_a_hospitals_copy_with_its_preparation_and_offline(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
@@ -196,6 +201,7 @@ def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
     assert "even the true masks keep only a Dice of about 0.00 for liver, 0.00 for tumour" in cautions(8)[0]
 
 
+@pytest.mark.heavy
 @pytest.mark.torch
 def test_a_job_continues_from_the_network_that_an_automatic_job_delivered(tmp_path, monkeypatch):
     monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))

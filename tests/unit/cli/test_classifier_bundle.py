@@ -59,6 +59,7 @@ def untrained_bundle(channels, patch, trained_blocks, tmp_path):
     return folder.bundle
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("channels", "patch", "trained_blocks"),
     [

@@ -16,6 +16,8 @@ from fedward_cli.local.request import Request
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.scores import Trained
 
+pytestmark = pytest.mark.heavy
+
 
 def write_site(root, channels, patients=6):
     for number in range(patients):

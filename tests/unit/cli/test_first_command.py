@@ -71,6 +71,7 @@ def test_only_a_usable_card_selects_the_long_training(free, effort, visible, war
     assert bool(machine.gpu_warning() or machine.gpu_shortage(plan)) == warns
 
 
+@pytest.mark.heavy
 @pytest.mark.torch
 def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(install_cards, tmp_path):
     install_cards([GIB])
@@ -95,6 +96,7 @@ def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(
         configure("model.auto.effort=full")
 
 
+@pytest.mark.heavy
 def test_a_saved_job_does_not_depend_on_this_machines_card(install_cards, command, tmp_path):
     sites.site(tmp_path / "north")
 

@@ -101,6 +101,7 @@ def test_later_trainings_follow_a_run_that_began_with_divided_near_copies(tmp_pa
     assert [splits_in(design.job_of(each)) for each in design.trainings(DEFAULT_VARIANTS, 1)] == [by_name] * 3
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("settings", "of_originals", "expected", "needs_action"),
     [

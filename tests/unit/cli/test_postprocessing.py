@@ -33,6 +33,7 @@ def write_lesions(root, second_is_lesion):
     return root
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("network", "depth", "activation", "second_is_lesion"),
     [

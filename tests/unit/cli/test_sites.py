@@ -27,6 +27,7 @@ def test_the_doctor_lists_unreadable_resources():
         examine(None, Kubectl())
 
 
+@pytest.mark.heavy
 @given(st.from_regex(r"[a-z0-9]([-a-z0-9]{0,38}[a-z0-9])?", fullmatch=True))
 def test_a_sites_rights_have_valid_names_and_bind_each_account_to_its_own(name):
     documents = rights(name)

@@ -15,6 +15,8 @@ from tests.unit.cli import runs
 from tests.unit.cli.scans import write_site
 from tests.unit.project.test_requirements import locked
 
+pytestmark = pytest.mark.heavy
+
 distributions = functools.cache(importlib.metadata.packages_distributions)
 
 

@@ -25,6 +25,8 @@ from fedward_protocol.privacy.composition import JobLoss
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile
 
+pytestmark = pytest.mark.heavy
+
 CA = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"
 ENCODINGS = ("fp32", "sparse", "fp16", "bf16", "int8")
 TOKEN_FIELDS = {

@@ -35,6 +35,7 @@ def pack(folder, tensors, encoding="fp32"):
     return open_update(folder / "packed", plain.layout, encoding), written.nbytes, plain.layout
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("encoding", ["fp32", "sparse", "fp16", "bf16", "int8"])
 @given(
     size=st.sampled_from([0, 1, 7, 257, 65_535, 65_536, 65_537, 140_001]),

@@ -12,6 +12,8 @@ from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels
 
 from fedward_imaging.datasets.discovery.layouts import find_cases
 
+pytestmark = pytest.mark.heavy
+
 
 def trace_through_centres(path, series):
     """Draw LIVER as rt-utils does."""

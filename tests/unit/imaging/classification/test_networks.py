@@ -21,6 +21,7 @@ pytestmark = pytest.mark.torch
 EIGHT_BITS = [{"method": "window", "lower": 0, "upper": 255}]
 
 
+@pytest.mark.heavy
 def test_the_backbone_computes_what_the_published_model_does():
     import torch
 
@@ -148,6 +149,7 @@ def a_task(steps):
     return task
 
 
+@pytest.mark.heavy
 def test_fine_tuning_finds_the_one_slice_that_matters_and_changes_only_the_last_blocks():
     import torch
 

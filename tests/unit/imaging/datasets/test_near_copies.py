@@ -94,6 +94,7 @@ def test_a_drawn_split_keeps_near_copies_together_as_different_patients(tmp_path
     assert [each.count for each in found.notices() if each.code == "NearCopies"] == [16]
 
 
+@pytest.mark.heavy
 def test_declared_patients_keep_the_split_of_their_names(tmp_path):
     found = checked(write_pictures(tmp_path / "twins", twins(), oneCasePerPatient=True))
     assert splits_of(found) == splits_of(checked(write_pictures(tmp_path / "strangers", strangers())))
@@ -123,6 +124,7 @@ def test_a_patient_who_opts_out_has_no_signature_and_takes_nobody_along(tmp_path
     assert "b0" in splits_of(found)
 
 
+@pytest.mark.heavy
 def test_a_begun_job_keeps_its_cohort(tmp_path, monkeypatch):
     root = write_pictures(tmp_path / "scans", twins())
     cohort = CohortFolder(tmp_path)

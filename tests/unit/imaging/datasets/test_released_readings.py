@@ -4,6 +4,7 @@ import json
 import os
 from pathlib import Path
 
+import pytest
 from tests import releases
 from tests.unit.imaging.datasets.sites import declare
 from tests.unit.imaging.datasets.test_pairs import NUMBERS, lay_out
@@ -34,6 +35,7 @@ LAYOUTS = {
 REAL = ("hippocampus", "brain-tumour/cs", "breast-ultrasound/spain", "heart/normal", "head-neck/thin")
 
 
+@pytest.mark.heavy
 def test_cases_patients_and_split_are_those_of_0_4(tmp_path):
     roots = [lay_out(tmp_path / name, *patterns) for name, patterns in LAYOUTS.items()]
     declare(tmp_path / "words", maskNames="bob", patientPattern="-(.)")

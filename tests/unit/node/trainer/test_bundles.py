@@ -24,7 +24,7 @@ from fedward_protocol.bundle import read_bundle
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors
 
-pytestmark = pytest.mark.torch
+pytestmark = [pytest.mark.torch, pytest.mark.heavy]
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "bundle"
 

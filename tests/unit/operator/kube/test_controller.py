@@ -59,6 +59,7 @@ async def working(workers=4):
         await asyncio.gather(task, return_exceptions=True)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("error", "result"),
     [
