@@ -21,6 +21,8 @@ if str(STARTUP) not in os.environ.get("PYTHONPATH", ""):  # a worker has inherit
     runpy.run_path(str(STARTUP / "sitecustomize.py"))
 # Kubernetes, helm and Go's other programs then take more memory, and less CPU time.
 os.environ.setdefault("GOGC", "400")
+# gRPC logs each connection that a test closes, past the capture of pytest.
+os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 # A card changes plans, precision and the last bits of results.
 if os.environ.get("FEDWARD_TEST_GPU") != "1":
     os.environ["CUDA_VISIBLE_DEVICES"] = "-1"
