@@ -207,6 +207,10 @@ def test_stray_files_change_nothing(root):
     assert read(root, strays) == (DRAWN, 0)
 
 
+def test_a_lone_small_number_may_be_a_count_and_gets_a_warning(root):
+    assert read(root, {"held_out.txt": ["12"]}) == (DRAWN, 1)
+
+
 def pickled_folds(protocol):
     return pickle.dumps([OrderedDict({key: np.array(own) for key, own in each.items()}) for each in FOLDS], protocol)
 
