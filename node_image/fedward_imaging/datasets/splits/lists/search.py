@@ -256,7 +256,7 @@ def _are_counts_or_codes(listings: Sequence[Listing]) -> bool:
     if len(rows) > 1:
         return rows[TRAINING] == 1
     first = listings[0]
-    if rows.total() == 1 and not any(first.header):
+    if rows.total() == 1 and not any(first.header) and not split_within(title_of(first.path)):
         return True
     is_table = len(first.header) > 1 and (first.has_details or any(first.header))
     return is_table and not any(map(columns.is_identifier, first.header))
