@@ -10,6 +10,7 @@ import sys
 
 import numpy as np
 import pytest
+from hack.kube.waiting import PATIENCE_S, wait_until
 from tests import releases
 from tests.process import in_process
 from tests.unit.cli.scans import LABELS, write_site
@@ -43,10 +44,10 @@ def interrupt_in_second_round(release, out, arguments):
     environment = releases.environment(release)
     (out.parent / "pynvml.py").write_text(NO_NVML)
     environment["PYTHONPATH"] += f"{os.pathsep}{out.parent}"
-    with subprocess.Popen([*releases.FEDWARD, *arguments], env=environment, stdout=subprocess.PIPE, text=True) as old:
-        assert any(read_closed(out) for _ in old.stdout), "it closed no round"
+    with subprocess.Popen([*releases.FEDWARD, *arguments], env=environment) as old:
+        wait_until("a round has closed", lambda: old.poll() is not None or read_closed(out), 3 * PATIENCE_S)
         old.send_signal(signal.SIGINT)
-        old.communicate()
+    assert read_closed(out), "it closed no round"
     assert read_result(out).state == "Stopped"
 
 
