@@ -20,7 +20,7 @@ NO_CLUSTERS := --ignore=tests/cluster --ignore=tests/e2e
 REGULAR := not extended and not thorough
 FIRST_STAGE := (smoke or not process and not heavy) and $(REGULAR)
 SECOND_STAGE := (process or heavy) and not smoke and $(REGULAR)
-QUICK := tests/unit/protocol tests/unit/operator tests/unit/server
+QUICK := tests/unit/autoconfig tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
 # Collecting all tests imports torch and much else, in each worker.

@@ -3,7 +3,7 @@
 This package is internal, and offers programs nothing. CONTRIBUTING.md says how its released names are kept.
 """
 
-from fedward_autoconfig.draft import Choice, ConfigurationError, Effort
 from fedward_autoconfig.job import Configuration, configure
+from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Effort
 
 __all__ = ["Choice", "Configuration", "ConfigurationError", "Effort", "configure"]

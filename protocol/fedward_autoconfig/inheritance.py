@@ -10,11 +10,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
-from fedward_autoconfig.channels import are_shared, has_some_channels
-from fedward_autoconfig.draft import Choice, ConfigurationError, Draft
-from fedward_autoconfig.earlier import REASON, as_json, inherit_field, names_brats, outputs
-from fedward_autoconfig.earlier import EarlierModel as EarlierModel
+from fedward_autoconfig.inputs.channels import are_shared, has_some_channels
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
+from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft
+from fedward_autoconfig.spec.earlier import REASON, as_json, inherit_field, names_brats, outputs
+from fedward_autoconfig.spec.earlier import EarlierModel as EarlierModel
 from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.classifier import show_target
 from fedward_protocol.datasets.channels import channel_name

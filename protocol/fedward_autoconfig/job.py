@@ -9,9 +9,9 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities
-from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, Effort
-from fedward_autoconfig.pool import pool_sites
+from fedward_autoconfig.inputs.combined_statistics import combine_statistics
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
+from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Privacy, Training
@@ -75,7 +75,7 @@ def configure(
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)
 
-    pool = pool_sites({name: draft.usable(site) for name, site in statistics.items()})
+    pool = combine_statistics({name: draft.usable(site) for name, site in statistics.items()})
     rules_of(task_of_job(task, has_targets=False)).configure(draft, pool, memory_gib)
     return Configuration(draft.spec, tuple(draft.choices))
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fedward_autoconfig.draft import ConfigurationError
-from fedward_autoconfig.networks import stated_dynunet
+from fedward_autoconfig.segmentation.networks import stated_dynunet
+from fedward_autoconfig.spec.draft import ConfigurationError
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.model import DINOV2, DINOV2_PROBE, MOBILENET, MOBILENET_UNET, RESNET_UNET

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fedward_autoconfig.channels import choose_modalities
-from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.inputs.channels import choose_modalities
+from fedward_autoconfig.inputs.combined_statistics import combine_statistics
 from fedward_autoconfig.job import Configuration
-from fedward_autoconfig.pool import pool_sites
+from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.tasks import task_of_job
@@ -25,7 +25,7 @@ def configure_program(statistics: Mapping[str, Statistics], given: Mapping[str, 
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
     """
     draft = Draft(given, "quick")
-    pool = pool_sites({name: draft.usable(site) for name, site in statistics.items()})
+    pool = combine_statistics({name: draft.usable(site) for name, site in statistics.items()})
     choose_modalities(draft, pool, may_lack=bool(draft.get("training.channelDropout")))
     rules_of(task_of_job(None, has_targets=bool(draft.get("data.targets")))).choose_labels(draft, pool)
     data = given["data"] | {name: value for name, value in draft.spec["data"].items() if name in _FIELDS}

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from fedward_autoconfig.capabilities import Capabilities
-from fedward_autoconfig.classification import configure_classification
-from fedward_autoconfig.classification_checks import classification_conflicts, inherit_classifier, other_thresholds
-from fedward_autoconfig.draft import Draft
-from fedward_autoconfig.earlier import EarlierModel
-from fedward_autoconfig.pool import Pool
-from fedward_autoconfig.regions import choose_regions
-from fedward_autoconfig.segmentation import (
+from fedward_autoconfig.classification.checks import classification_conflicts, inherit_classifier, other_thresholds
+from fedward_autoconfig.classification.rules import configure_classification
+from fedward_autoconfig.classification.targets import choose_classes
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.segmentation.regions import choose_regions
+from fedward_autoconfig.segmentation.rules import (
     configure_segmentation,
     inherit_regions,
     segmentation_cautions,
     segmentation_conflicts,
 )
-from fedward_autoconfig.settings import Settings
-from fedward_autoconfig.targets import choose_classes
+from fedward_autoconfig.spec.capabilities import Capabilities
+from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.spec.earlier import EarlierModel
+from fedward_autoconfig.spec.settings import Settings
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 from fedward_protocol.tasks import BuiltInTask, TaskName
@@ -40,12 +40,12 @@ class TaskRules:
         choose_labels: completes only the regions or classes, for a training program that calls `federation.cases()`.
     """
 
-    configure: Callable[[Draft, Pool, float], None]
+    configure: Callable[[Draft, CombinedStatistics, float], None]
     conflicts: Callable[[Settings], Iterable[tuple[str, str]]]
     cautions: Callable[[Plan, Sequence[Statistics]], Iterable[str]] = lambda *_: ()
     inherit: Callable[[Draft, EarlierModel, Sequence[Statistics]], bool] = lambda *_: False
     contradictions: Callable[[Plan, EarlierModel, Capabilities], Iterable[str]] = lambda *_: ()
-    choose_labels: Callable[[Draft, Pool], object] = lambda *_: None
+    choose_labels: Callable[[Draft, CombinedStatistics], object] = lambda *_: None
 
 
 _ROWS: Mapping[TaskName, TaskRules] = {

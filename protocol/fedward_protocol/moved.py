@@ -12,6 +12,35 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 
 MOVED: dict[str, str | tuple[str, ...]] = {
+    "fedward_autoconfig.augmentation": "fedward_autoconfig.segmentation.augmentation",
+    "fedward_autoconfig.capabilities": "fedward_autoconfig.spec.capabilities",
+    "fedward_autoconfig.channels": "fedward_autoconfig.inputs.channels",
+    "fedward_autoconfig.classification_checks": "fedward_autoconfig.classification.checks",
+    "fedward_autoconfig.draft": "fedward_autoconfig.spec.draft",
+    "fedward_autoconfig.earlier": "fedward_autoconfig.spec.earlier",
+    "fedward_autoconfig.fields": "fedward_autoconfig.spec.fields",
+    "fedward_autoconfig.geometry": "fedward_autoconfig.segmentation.geometry",
+    "fedward_autoconfig.growth": "fedward_autoconfig.segmentation.growth",
+    "fedward_autoconfig.magnification": "fedward_autoconfig.segmentation.magnification",
+    "fedward_autoconfig.methods": "fedward_autoconfig.training.methods",
+    "fedward_autoconfig.momentum": "fedward_autoconfig.training.momentum",
+    "fedward_autoconfig.networks": "fedward_autoconfig.segmentation.networks",
+    "fedward_autoconfig.pool": "fedward_autoconfig.inputs.combined_statistics",
+    "fedward_autoconfig.postprocessing": "fedward_autoconfig.segmentation.postprocessing",
+    "fedward_autoconfig.prediction_checks": "fedward_autoconfig.training.prediction_checks",
+    "fedward_autoconfig.private_segmentation": "fedward_autoconfig.segmentation.private_segmentation",
+    "fedward_autoconfig.private_sums": "fedward_autoconfig.training.private_sums",
+    "fedward_autoconfig.regions": "fedward_autoconfig.segmentation.regions",
+    "fedward_autoconfig.resolution": "fedward_autoconfig.segmentation.resolution",
+    "fedward_autoconfig.schedule": "fedward_autoconfig.segmentation.schedule",
+    "fedward_autoconfig.scores": "fedward_autoconfig.training.score_noise",
+    "fedward_autoconfig.settings": "fedward_autoconfig.spec.settings",
+    "fedward_autoconfig.sides": "fedward_autoconfig.segmentation.sides",
+    "fedward_autoconfig.slices": "fedward_autoconfig.segmentation.slices",
+    "fedward_autoconfig.sparse_vector": "fedward_autoconfig.segmentation.sparse_vector",
+    "fedward_autoconfig.targets": "fedward_autoconfig.classification.targets",
+    "fedward_autoconfig.topology": "fedward_autoconfig.segmentation.topology",
+    "fedward_autoconfig.transfers": "fedward_autoconfig.segmentation.transfers",
     "fedward_cli.automatic": "fedward_cli.jobs.automatic",
     "fedward_cli.deprecated.authority": "fedward_cli.cluster.authority",
     "fedward_cli.deprecated.cluster": ("fedward_cli.commands.deprecated_cluster", "fedward_cli.commands.authority"),
@@ -95,11 +124,46 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_imaging.segmentation.prediction.description": "fedward_imaging.training.description",
     "fedward_imaging.segmentation.prediction.plausibility": "fedward_imaging.training.plausibility",
     "fedward_imaging.statistics": "fedward_imaging.survey.statistics",
+    "fedward_node.gateway.accounting": "fedward_node.gateway.budgets.accounting",
+    "fedward_node.gateway.audit": "fedward_node.gateway.audit_log.audit",
+    "fedward_node.gateway.bandwidth": "fedward_node.gateway.limits.bandwidth",
+    "fedward_node.gateway.cohorts": "fedward_node.gateway.storage.cohorts",
+    "fedward_node.gateway.continuity": "fedward_node.gateway.integrity.continuity",
+    "fedward_node.gateway.delivery": "fedward_node.gateway.calls.delivery",
+    "fedward_node.gateway.departures": "fedward_node.gateway.scores.departures",
+    "fedward_node.gateway.disclosure": "fedward_node.gateway.limits.disclosure",
+    "fedward_node.gateway.egress": "fedward_node.gateway.limits.egress",
+    "fedward_node.gateway.erasure": "fedward_node.gateway.storage.erasure",
+    "fedward_node.gateway.evaluations": "fedward_node.gateway.scores.evaluations",
+    "fedward_node.gateway.filters": "fedward_node.gateway.updates.filters",
+    "fedward_node.gateway.guarded_log": "fedward_node.gateway.integrity.guarded_log",
+    "fedward_node.gateway.keys": "fedward_node.gateway.updates.keys",
+    "fedward_node.gateway.label_check": "fedward_node.gateway.scores.label_check",
+    "fedward_node.gateway.ledger": "fedward_node.gateway.budgets.ledger",
+    "fedward_node.gateway.log_copies": "fedward_node.gateway.audit_log.log_copies",
+    "fedward_node.gateway.masking": "fedward_node.gateway.updates.masking",
+    "fedward_node.gateway.migration": "fedward_node.gateway.budgets.migration",
+    "fedward_node.gateway.mistakes": "fedward_node.gateway.scores.confusion_matrix",
+    "fedward_node.gateway.model_store": "fedward_node.gateway.storage.model_store",
+    "fedward_node.gateway.noisy_scores": "fedward_node.gateway.scores.noisy_scores",
+    "fedward_node.gateway.outgoing": "fedward_node.gateway.calls.outgoing",
+    "fedward_node.gateway.policies": "fedward_node.gateway.integrity.policies",
     "fedward_node.gateway.privacy": (
-        "fedward_node.gateway.accounting",
-        "fedward_node.gateway.keys",
-        "fedward_node.gateway.ledger",
+        "fedward_node.gateway.budgets.accounting",
+        "fedward_node.gateway.updates.keys",
+        "fedward_node.gateway.budgets.ledger",
     ),
+    "fedward_node.gateway.quota": "fedward_node.gateway.limits.quota",
+    "fedward_node.gateway.receiving": "fedward_node.gateway.updates.receiving",
+    "fedward_node.gateway.relay": "fedward_node.gateway.calls.relay",
+    "fedward_node.gateway.reported_losses": "fedward_node.gateway.budgets.reported_losses",
+    "fedward_node.gateway.reservations": "fedward_node.gateway.budgets.reservations",
+    "fedward_node.gateway.service": "fedward_node.gateway.calls.service",
+    "fedward_node.gateway.single_cases": "fedward_node.gateway.scores.single_cases",
+    "fedward_node.gateway.spending": "fedward_node.gateway.budgets.spending",
+    "fedward_node.gateway.subgroups": "fedward_node.gateway.scores.subgroups",
+    "fedward_node.gateway.submission": "fedward_node.gateway.calls.submission",
+    "fedward_node.gateway.terms": "fedward_node.gateway.audit_log.terms",
     "fedward_node.trainer.datasets": "fedward_imaging.datasets",
     "fedward_node.trainer.datasets.layouts": "fedward_imaging.datasets.discovery.layouts",
     "fedward_node.trainer.programs.device": "fedward_imaging.training.device",
@@ -125,6 +189,25 @@ The entry of a package also covers those of its modules that have no entry of th
 """
 
 RENAMED: dict[str, str] = {
+    "fedward_autoconfig.classification.configure_classification": (
+        "fedward_autoconfig.classification.rules.configure_classification"
+    ),
+    "fedward_autoconfig.inputs.combined_statistics.Pool": (
+        "fedward_autoconfig.inputs.combined_statistics.CombinedStatistics"
+    ),
+    "fedward_autoconfig.inputs.combined_statistics.pool_sites": (
+        "fedward_autoconfig.inputs.combined_statistics.combine_statistics"
+    ),
+    "fedward_autoconfig.segmentation.configure_segmentation": (
+        "fedward_autoconfig.segmentation.rules.configure_segmentation"
+    ),
+    "fedward_autoconfig.segmentation.inherit_regions": "fedward_autoconfig.segmentation.rules.inherit_regions",
+    "fedward_autoconfig.segmentation.segmentation_cautions": (
+        "fedward_autoconfig.segmentation.rules.segmentation_cautions"
+    ),
+    "fedward_autoconfig.segmentation.segmentation_conflicts": (
+        "fedward_autoconfig.segmentation.rules.segmentation_conflicts"
+    ),
     "fedward_cli.cluster.kubectl.Object": "fedward_operator.manifests.Manifest",
     "fedward_cli.commands.deprecated_cluster.rotate": "fedward_cli.commands.authority.rotate",
     "fedward_cli.commands.deprecated_cluster.show_authority": "fedward_cli.commands.authority.show_authority",
@@ -136,9 +219,9 @@ RENAMED: dict[str, str] = {
     "fedward_cli.local.extras.train_baselines": "fedward_cli.deprecated.baselines.train_baselines",
     "fedward_cli.prediction.batch.cause_of": "fedward_cli.prediction.writer.cause_of",
     "fedward_cli.prediction.classification.classify_all": "fedward_cli.prediction.classification.predict",
+    "fedward_cli.prediction.output.Output": "fedward_cli.deprecated.prediction_output.Output",
     "fedward_cli.report.paired.scores.ByPatient": "fedward_cli.report.paired.measures.ByPatient",
     "fedward_cli.report.paired.scores.Patient": "fedward_cli.report.paired.measures.Patient",
-    "fedward_cli.prediction.output.Output": "fedward_cli.deprecated.prediction_output.Output",
     "fedward_imaging.classification.network.SliceAttention": "fedward_imaging.classification.layers.SliceAttention",
     "fedward_imaging.classification.pictures.chosen_slices": "fedward_imaging.classification.slices.chosen_slices",
     "fedward_imaging.datasets.discovery.mask_content.T": "fedward_imaging.datasets.cases.T",
@@ -185,7 +268,7 @@ RENAMED: dict[str, str] = {
     "fedward_imaging.segmentation.slice_network.ScaledBatchNorm2d": (
         "fedward_imaging.training.encoders.ScaledBatchNorm2d"
     ),
-    "fedward_node.gateway.audit.Verdict": "fedward_node.gateway.audit.Verification",
+    "fedward_node.gateway.audit_log.audit.Verdict": "fedward_node.gateway.audit_log.audit.Verification",
     "fedward_operator.conditions.Finding": "fedward_operator.conditions.ConditionState",
     "fedward_operator.conditions.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.conditions.values.Finding": "fedward_operator.conditions.values.ConditionState",
@@ -200,6 +283,9 @@ RENAMED: dict[str, str] = {
     "fedward_operator.site.cache.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.site.isolation.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.site.views.Object": "fedward_operator.manifests.Manifest",
+    "fedward_protocol.datasets.comparison.any_of": "fedward_protocol.text.any_of",
+    "fedward_protocol.datasets.comparison.listed": "fedward_protocol.text.listed",
+    "fedward_protocol.datasets.comparison.per_axis": "fedward_protocol.text.per_axis",
     "fedward_protocol.datasets.opt_out_matching.Verdict": "fedward_protocol.datasets.opt_out_matching.LineMatch",
     "fedward_protocol.label_check.findings.Finding": "fedward_protocol.label_check.findings.CaseFinding",
     "fedward_protocol.label_check.verdicts.Verdict": "fedward_protocol.label_check.verdicts.LabelJudgement",
@@ -217,7 +303,9 @@ def successors(name: str) -> tuple[str, ...]:
         places = MOVED[name]
         return (places,) if isinstance(places, str) else places
     package, _, module = name.rpartition(".")
-    return tuple(f"{place}.{module}" for place in successors(package)) if package else ()
+    inherited = [f"{place}.{module}" for place in successors(package)] if package else []
+    # A module that moved with its package may have moved again since.
+    return tuple(place for each in inherited for place in successors(each) or (each,))
 
 
 def _find_renamed(modules: Sequence[str], name: str) -> object:

@@ -24,8 +24,8 @@ from tests.unit.server.aggregator_bench import DAY, PLAN, Bench, ManualClock, Si
 from torch import Tensor, nn
 from torch.nn.functional import cross_entropy
 
-from fedward_node.gateway.filters import filter_update
-from fedward_node.gateway.masking import Masking
+from fedward_node.gateway.updates.filters import filter_update
+from fedward_node.gateway.updates.masking import Masking
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.job_token import JobToken

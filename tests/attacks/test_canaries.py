@@ -13,8 +13,8 @@ import torch
 from scipy import optimize, stats
 from tests.unit.imaging.classification.factories import classifier_plan
 from tests.unit.imaging.segmentation.factories import probe_plan
-from tests.unit.node.gateway.test_masking import SAMPLES, SITES, Round
-from tests.unit.node.gateway.test_shared_noise import SHARED, SIZE
+from tests.unit.node.gateway.updates.test_masking import SAMPLES, SITES, Round
+from tests.unit.node.gateway.updates.test_shared_noise import SHARED, SIZE
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_imaging.classification import head

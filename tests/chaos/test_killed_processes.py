@@ -14,7 +14,7 @@ from tests.process.toy_federation import SITES, federate
 
 from fedward_cli.local.processes import SERVICES
 from fedward_cli.terminal.view import View
-from fedward_node.gateway.audit import verify
+from fedward_node.gateway.audit_log.audit import verify
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.process

@@ -23,8 +23,8 @@ from hack.kube.waiting import wait_until
 from tests import tutorials
 from tests.cluster.conftest import control_plane, numbers
 
-from fedward_node.gateway.audit import read_records
-from fedward_node.gateway.cohorts import CohortStore
+from fedward_node.gateway.audit_log.audit import read_records
+from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_operator import conditions, naming
 from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity

@@ -9,7 +9,7 @@ from hack.kube.control_plane import free_ports
 from hack.kube.waiting import wait_until
 from tests.cluster.test_site_policy import APPROVER
 
-from fedward_node.gateway.audit import read_records
+from fedward_node.gateway.audit_log.audit import read_records
 
 pytestmark = pytest.mark.cluster
 

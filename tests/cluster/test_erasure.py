@@ -16,7 +16,7 @@ from tests.cluster.hospital import write_cohort
 from tests.process.in_process import fedward
 
 from fedward_cli.cluster.kubectl import kubectl
-from fedward_node.gateway.erasure import PendingRecords
+from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_operator import conditions, naming
 
 pytestmark = pytest.mark.cluster

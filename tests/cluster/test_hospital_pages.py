@@ -16,9 +16,9 @@ from tests.cluster.test_isolation import allow_dns, policies
 from tests.tutorials import add_values, commands, text, yaml_blocks
 from tests.unit.operator.made_up_statistics import statistics
 
-from fedward_node.gateway.audit import verify
-from fedward_node.gateway.continuity import VOLUMES_LOST
-from fedward_node.gateway.guarded_log import GuardedLog, Paths
+from fedward_node.gateway.audit_log.audit import verify
+from fedward_node.gateway.integrity.continuity import VOLUMES_LOST
+from fedward_node.gateway.integrity.guarded_log import GuardedLog, Paths
 from fedward_protocol.datasets.inspection import Inspection, Report, unpack_statistics
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.site_events import LOG_BEGUN
@@ -274,7 +274,7 @@ def test_a_completed_jobs_model_is_sent_again(north, liver):
 def test_a_kept_model_is_fetched_from_the_gateway_and_predicts(north):
     from safetensors.torch import save
     from tests.unit.cli import trained_models
-    from tests.unit.cli.test_models import keep, liver_plan
+    from tests.unit.cli.models.test_models import keep, liver_plan
 
     from fedward_imaging.segmentation.networks import build_network
 

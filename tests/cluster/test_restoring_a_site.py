@@ -18,9 +18,9 @@ from tests import tutorials
 from tests.cluster.invitations import Invitation
 from tests.process.in_process import fedward
 
-from fedward_node.gateway.audit import AuditLog, read_records, verify
-from fedward_node.gateway.guarded_log import Paths, paused_gateway
-from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.audit_log.audit import AuditLog, read_records, verify
+from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.integrity.guarded_log import Paths, paused_gateway
 from fedward_operator import conditions, naming
 
 pytestmark = pytest.mark.cluster

@@ -12,7 +12,7 @@ from tests.process.cohort_program import add_patients
 from tests.process.test_signed_study import ANY_PATIENT, LEAVING, files_naming, training_patients
 
 from fedward_cli.records import read_result
-from fedward_node.gateway.audit import read_records
+from fedward_node.gateway.audit_log.audit import read_records
 from fedward_operator import naming
 from fedward_protocol.tensors import read_tensors
 

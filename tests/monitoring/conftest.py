@@ -18,7 +18,7 @@ from tests.unit.operator.site.conftest import VOLUME, stored
 from tests.unit.operator.site.test_reconciler import SEEN, status_of
 from tests.unit.server.metrics.test_site_metrics import release
 
-from fedward_node.gateway.accounting import Cost
+from fedward_node.gateway.budgets.accounting import Cost
 from fedward_operator import naming
 from fedward_operator.site.admission import Pending
 from fedward_protocol.plan import JobIdentity

@@ -15,8 +15,8 @@ from tests.unit.operator.site.conftest import policy, resource, site_job, stored
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_node.gateway import metrics as gateway_metrics
-from fedward_node.gateway.ledger import Ledger
-from fedward_node.gateway.spending import Spending
+from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.budgets.spending import Spending
 from fedward_operator import naming
 from fedward_operator.hub.cache import HubCaches, Owner
 from fedward_operator.hub.planner import Planner

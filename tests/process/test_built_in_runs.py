@@ -20,7 +20,7 @@ from fedward_cli.data.phantom import Site, write_sites
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_closed, read_result
-from fedward_node.gateway.audit import verify
+from fedward_node.gateway.audit_log.audit import verify
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
 

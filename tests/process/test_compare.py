@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import numpy as np
 import pytest
-from bench.scorer import dice_by_patient
+from bench.accuracy.scorer import dice_by_patient
 from PIL import Image
 from safetensors.numpy import load_file
 from scipy import stats

@@ -11,7 +11,7 @@ from tests.process.toy_federation import CRASH, CRASHING, JOB, PROJECT, SAVING, 
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.run import run_local
 from fedward_cli.terminal.view import View
-from fedward_node.gateway.audit import read_records
+from fedward_node.gateway.audit_log.audit import read_records
 from fedward_protocol.crashes import CrashedError
 
 pytestmark = pytest.mark.process

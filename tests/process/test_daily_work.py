@@ -11,7 +11,7 @@ import pytest
 
 from fedward_cli import api
 from fedward_cli.records import read_rounds
-from fedward_node.gateway.audit import verify
+from fedward_node.gateway.audit_log.audit import verify
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.process

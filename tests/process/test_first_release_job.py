@@ -15,7 +15,7 @@ from tests import releases
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.processes import SERVICES, Command, Ports, environment, forked, shared_socket
 from fedward_cli.study.audit_summary import Summary
-from fedward_node.gateway.audit import read_records, verify
+from fedward_node.gateway.audit_log.audit import read_records, verify
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 

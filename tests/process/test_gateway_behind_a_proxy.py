@@ -7,7 +7,7 @@ from hack.kube.waiting import wait_until
 from tests.process.hospital import SITE
 from tests.process.tinyproxy import MISSING, PASSWORD, PROGRAM, REFUSED, Tinyproxy
 
-from fedward_node.gateway.audit import verify
+from fedward_node.gateway.audit_log.audit import verify
 
 pytestmark = [pytest.mark.process, pytest.mark.skipif(PROGRAM is None, reason=MISSING)]
 

@@ -15,14 +15,14 @@ import pytest
 from hack.kube.waiting import wait_until
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM, documents, federate
-from tests.unit.cli.test_supervisor import is_alive
+from tests.unit.cli.local.test_supervisor import is_alive
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.processes import SHARED_FORKSERVERS
 from fedward_cli.local.run import run_local
 from fedward_cli.records import METRICS, Result, read_closed, read_result, read_rounds
-from fedward_node.gateway.audit import verify
+from fedward_node.gateway.audit_log.audit import verify
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.process

@@ -20,7 +20,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.account import account_of
 from fedward_cli.records import read_result
 from fedward_cli.study.leaving import what_leaves
-from fedward_node.gateway.audit import read_records
+from fedward_node.gateway.audit_log.audit import read_records
 from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.tensors import read_tensors
 

@@ -12,8 +12,8 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.records import read_closed, read_result
 from fedward_cli.study.audit_summary import Summary
-from fedward_node.gateway.audit import read_records, verify
-from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.audit_log.audit import read_records, verify
+from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_server.export import reading
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]

@@ -8,14 +8,14 @@ from tests import releases
 from tests.kept import kept_folder
 from tests.process.in_process import fedward
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.test_prediction_checks import UNFAMILIAR, save, write_new_scans
+from tests.unit.cli.prediction.test_prediction_checks import UNFAMILIAR, save, write_new_scans
 from tests.unit.imaging.classification.factories import draw
 from tests.unit.imaging.segmentation.factories import published
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_result
 from fedward_cli.report.label_check import write_page
-from fedward_node.gateway.audit import read_records, verify
+from fedward_node.gateway.audit_log.audit import read_records, verify
 from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tensors import read_tensors

@@ -7,14 +7,14 @@ from tests import releases
 from tests.process.in_process import fedward
 from tests.process.test_version_0_5 import JOB, profile_values
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.test_prediction_checks import UNFAMILIAR, save, write_new_scans
+from tests.unit.cli.prediction.test_prediction_checks import UNFAMILIAR, save, write_new_scans
 from tests.unit.imaging.classification.factories import draw
 from tests.unit.imaging.segmentation.factories import published
-from tests.unit.node.gateway.test_restoring import Pod
+from tests.unit.node.gateway.integrity.test_restoring import Pod
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_result
-from fedward_node.gateway.audit import verify
+from fedward_node.gateway.audit_log.audit import verify
 from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]

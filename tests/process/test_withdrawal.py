@@ -18,8 +18,8 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import read_folder
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.records import read_result
-from fedward_node.gateway.audit import read_records
-from fedward_node.gateway.cohorts import Cohorts
+from fedward_node.gateway.audit_log.audit import read_records
+from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_protocol.datasets.cohort import Cohort, pseudonym
 from fedward_protocol.datasets.patient_split import validation_patients
 from fedward_protocol.files import digest_file

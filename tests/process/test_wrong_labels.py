@@ -13,7 +13,7 @@ from tests.e2e import lesion_pictures
 from tests.process.in_process import fedward
 from tests.process.stored_files import undocumented_in_run
 from tests.process.test_signed_study import files_naming
-from tests.unit.cli.test_findings import assert_same_findings
+from tests.unit.cli.report.test_findings import assert_same_findings
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import load_job

@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 from hack.processes import anonymous_memory
 
-from fedward_node.gateway.audit import verify
+from fedward_node.gateway.audit_log.audit import verify
 from fedward_protocol.tensors import read_tensors
 from fedward_server import events
 from fedward_server.journal import read_events

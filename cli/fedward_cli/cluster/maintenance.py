@@ -13,7 +13,7 @@ from fedward_cli.cluster.approvals import user_name
 from fedward_cli.cluster.gateway import python_in_gateway
 from fedward_cli.cluster.kubectl import ClusterError, connected, kubectl
 from fedward_cli.errors import InputError
-from fedward_node.gateway.log_copies import digest_log, log_files, receive_log, send_log
+from fedward_node.gateway.audit_log.log_copies import digest_log, log_files, receive_log, send_log
 
 _PROGRAM = ("-m", "fedward_node.gateway.maintenance", "/state", "/audit", "/tls", "/operator/operator.pub")
 

@@ -32,7 +32,7 @@ def verify(
     output: Output = Format.TEXT,
 ) -> None:
     """Check that no entry of an audit log was changed, removed or inserted."""
-    from fedward_node.gateway.audit import verify
+    from fedward_node.gateway.audit_log.audit import verify
 
     root = folder / "audit" if (folder / "audit").is_dir() else folder
     logs = [root] if any(root.glob("*.jsonl")) else sorted({path.parent for path in root.glob("*/*.jsonl")})
@@ -96,7 +96,7 @@ def archive(
     """
     from fedward_cli.cluster import maintenance
     from fedward_cli.study.audit_summary import describe_site_event, write_summary
-    from fedward_node.gateway.audit import verify
+    from fedward_node.gateway.audit_log.audit import verify
 
     outcome = maintenance.archive(namespace, out, reason)
     write_summary(out, verify(out), out)

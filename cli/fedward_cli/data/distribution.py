@@ -17,8 +17,8 @@ from fedward_cli.jobs.site_folders import as_name
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Case
 from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.letters import base_letters
+from fedward_protocol.text import listed
 
 FIRST_SITES = ("north", "south", "east", "west")
 

@@ -20,9 +20,9 @@ from fedward_imaging.outlines import Colour, clearest_view, colour, data_url, fu
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.measurements import mask_of
 from fedward_imaging.survey.slices import draw_slices
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.text import listed
 
 
 def write_page(path: Path, report: CheckReport, most_cases: int) -> None:

@@ -23,10 +23,10 @@ from fedward_imaging.datasets.opening import Dataset, open_dataset, scan_reader
 from fedward_imaging.datasets.pooled import PooledDataset
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.pools import POOL_FILE, Pool, case_key, is_pool, pooled_name
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.text import listed
 
 _DRAFT = f"{POOL_FILE}.tmp"
 """The file that an interrupted writing leaves behind."""

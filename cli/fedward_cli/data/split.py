@@ -28,11 +28,11 @@ from fedward_imaging.datasets.tables.subgroups import column_values
 from fedward_imaging.survey.classes import classes_beside
 from fedward_imaging.survey.site import problems_of
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.text import listed
 
 _SMALLEST_SKEW = 1e-6
 _LARGEST_SKEW = 1e6

@@ -19,9 +19,9 @@ from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.account import Account, Role
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
-from fedward_protocol.datasets.comparison import listed, per_axis
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.text import listed, per_axis
 
 Fact = tuple[str, str]
 """A topic and its text. Without a topic, the text is a further line that must not be wrapped."""

@@ -18,7 +18,7 @@ from fedward_cli.terminal.view import View
 
 if TYPE_CHECKING:
     from fedward_cli.jobs.job_file import JobFile
-    from fedward_node.gateway.audit import Verification
+    from fedward_node.gateway.audit_log.audit import Verification
 
 Document = dict[str, Any]
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_autoconfig.channels import RGB
+from fedward_autoconfig.inputs.channels import RGB
 from fedward_cli.records import parse
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import GRID, RECEIPT, Grid

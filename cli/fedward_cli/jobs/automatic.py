@@ -13,10 +13,10 @@ from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
-from fedward_autoconfig.capabilities import Capability, Obstacle
-from fedward_autoconfig.draft import ConfigurationError
 from fedward_autoconfig.inheritance import inherited_fields
 from fedward_autoconfig.programs import configure_program
+from fedward_autoconfig.spec.capabilities import Capability, Obstacle
+from fedward_autoconfig.spec.draft import ConfigurationError
 from fedward_cli.errors import InputError, damaged, visible
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs import machine

@@ -10,8 +10,8 @@ from fedward_cli.records import DataWarning
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.classes import FEWEST_PATIENTS
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.text import listed
 
 _Key = tuple[str, str]
 """A target and one of its classes, both as `class_name` spells them."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 
-from fedward_autoconfig.transfers import ASSUMED_STEP_S
+from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.job_file import JobFile
 from fedward_protocol.classifier import architecture_of

@@ -6,14 +6,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from fedward_autoconfig.channels import are_shared
+from fedward_autoconfig.inputs.channels import are_shared
 from fedward_cli.records import DataWarning
 from fedward_cli.records.preparation import common_statement, sites_of
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.comparison import listed, solved_by
+from fedward_protocol.datasets.comparison import solved_by
 from fedward_protocol.datasets.notices import SEE_CHECK
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Training
+from fedward_protocol.text import listed
 
 if TYPE_CHECKING:
     from fedward_imaging.datasets.cases import Notice

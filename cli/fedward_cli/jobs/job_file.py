@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from fedward_autoconfig.inheritance import EarlierModel, inherited_fields
-from fedward_autoconfig.methods import BATCH_NORMS
+from fedward_autoconfig.training.methods import BATCH_NORMS
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.findings import SiteData

@@ -10,8 +10,8 @@ from fedward_cli.jobs.findings import DataFinding
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.records import DataWarning
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.text import listed
 
 _REMEDY = "Give each label the same value in the masks of all sites, or use a built-in task or federation.cases()."
 

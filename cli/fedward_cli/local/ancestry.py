@@ -15,7 +15,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.local.cohorts import earlier_runs, key_file
-from fedward_node.gateway.cohorts import CohortStore
+from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, key_id
 from fedward_protocol.plan import Plan
 

@@ -112,7 +112,7 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
 
 def _check_epsilon(folder: Folder, plan: Plan) -> None:
     """Raise an InputError if more rounds could exceed the ε for which the run's noise was calibrated."""
-    from fedward_node.gateway.ledger import Ledger
+    from fedward_node.gateway.budgets.ledger import Ledger
 
     settings = plan.training.differential_privacy
     ledgers = [folder.gateway(site) / "ledger.db" for site in plan.sites]

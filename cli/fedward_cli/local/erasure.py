@@ -12,9 +12,9 @@ from fedward_cli.local.ancestry import drop_adopted_fingerprints
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.continuation import EARLIER
 from fedward_cli.records import EXAMPLES, REPORT
-from fedward_node.gateway.audit import AuditLog
-from fedward_node.gateway.cohorts import CohortStore
-from fedward_node.gateway.erasure import Holdings, StoredJob
+from fedward_node.gateway.audit_log.audit import AuditLog
+from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.erasure import Holdings, StoredJob
 from fedward_node.trainer.erasure import copies_at_rest
 from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER

@@ -102,7 +102,7 @@ def clear_false_start(folder: Folder, job: JobFile) -> None:
     The caller holds the folder's lock. Audit logs and privacy ledgers stay, but what that job has reserved of a budget
     becomes free.
     """
-    from fedward_node.gateway.ledger import Ledger
+    from fedward_node.gateway.budgets.ledger import Ledger
 
     if not _is_false_start(folder.out) or is_run_of(folder.out, job):
         return

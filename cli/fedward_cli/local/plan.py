@@ -27,7 +27,6 @@ from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.plan.applicability import fields_ignored_by_bundles
 from fedward_protocol.privacy.required_filters import added_filter_warning
@@ -35,6 +34,7 @@ from fedward_protocol.privacy.utility import can_be_estimated, filter_warning, l
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.region_metrics import metric_names
+from fedward_protocol.text import listed
 
 _FOR_CLUSTERS = ("resources", "pod_template", "ttl_seconds_after_finished", "suspend")
 

@@ -68,11 +68,11 @@ from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
 from fedward_operator import reasons
 from fedward_protocol import logs
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import invalid_variables
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.overall import direction_warning
+from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
 COMPLETED, FAILED = 0, 3

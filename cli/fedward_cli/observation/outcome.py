@@ -13,7 +13,7 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any, Literal
 
-from fedward_autoconfig.private_segmentation import unscored_warning
+from fedward_autoconfig.segmentation.private_segmentation import unscored_warning
 from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.folders.grid_channel import write_grid_channel
 from fedward_cli.folders.run import Attempt, Folder

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from fedward_cli.records.metrics import shown_overall
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan import Plan
+from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
 PREPARE = "prepare"

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
 from fedward_protocol.advice import Advice
-from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
 REASON = "ModelUnchanged"

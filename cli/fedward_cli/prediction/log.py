@@ -10,7 +10,7 @@ import typer
 from rich.console import Console
 from rich.progress import MofNCompleteColumn, Progress
 
-from fedward_autoconfig.draft import show_names
+from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.errors import printable
 from fedward_cli.prediction.output import first_file
 from fedward_cli.prediction.results import Prediction

@@ -6,9 +6,9 @@ import math
 from dataclasses import dataclass
 
 from fedward_cli.privacy.guarantee import Guarantee, Scope
-from fedward_node.gateway.accounting import gaussian_cost
-from fedward_node.gateway.disclosure import Allowance
-from fedward_node.gateway.quota import most_updates
+from fedward_node.gateway.budgets.accounting import gaussian_cost
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.limits.quota import most_updates
 from fedward_operator.api.policy import Exported, Privacy, SitePolicySpec
 from fedward_protocol.plan import GaussianNoise, Plan
 from fedward_protocol.privacy import shared_noise

@@ -7,7 +7,7 @@ from typing import Literal
 from pydantic import Field
 
 from fedward_cli.records.files import Record
-from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.text import listed
 
 Severity = Literal["error", "warning", "note"]
 """An error has ended the job, a warning needs action, and a note matters to whoever quotes the result."""

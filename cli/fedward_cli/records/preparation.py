@@ -10,10 +10,10 @@ from pydantic import Field
 
 from fedward_cli.records.files import CONFIGURATION, WARNINGS, Record, parse
 from fedward_cli.records.findings import Severity
-from fedward_protocol.datasets.comparison import any_of, listed
 from fedward_protocol.datasets.data_warnings import DataWarning as DataWarning
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import TargetStatistics
+from fedward_protocol.text import any_of, listed
 
 _NOTES = (NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.CASES_REPEATED, NoticeCode.CLASS_SHARES_DIFFER)
 """The data warnings that a run reports only as notes, because sound data sets have them too."""

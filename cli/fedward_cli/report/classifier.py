@@ -13,7 +13,7 @@ from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE,
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.text import listed
 
 _CELLS = ("true positive", "false negative", "true negative", "false positive")
 _PARTIAL = " (some sites)"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from fedward_autoconfig.draft import show_names
+from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.stripping import disclosure_warning

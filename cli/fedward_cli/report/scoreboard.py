@@ -15,13 +15,13 @@ from fedward_cli.report import wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_protocol.advice import Advice
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.label_check.verdicts import NO_FAULT, WARNINGS
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
 from fedward_protocol.scores.region_metrics import auxiliary_among
+from fedward_protocol.text import listed
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3

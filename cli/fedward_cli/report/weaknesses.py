@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedward_autoconfig.draft import show_names
+from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.privacy.spent import Filters, costly_mechanisms
 from fedward_cli.records import Finding, Result, Score
 from fedward_cli.records.confusion import Confusion

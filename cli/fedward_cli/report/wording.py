@@ -14,9 +14,9 @@ from fedward_cli.records.scores import UNBOUNDED
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
 from fedward_protocol.classifier import show_threshold
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of, known_metric, unit_of
+from fedward_protocol.text import listed
 
 APPROXIMATELY = "≈"
 

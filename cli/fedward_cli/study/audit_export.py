@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from fedward_cli.cluster.gateway import copy_log
 from fedward_cli.errors import InputError
 from fedward_cli.study.audit_summary import describe_site_event, write_summary
-from fedward_node.gateway.audit import Verification, read_genesis, verify
+from fedward_node.gateway.audit_log.audit import Verification, read_genesis, verify
 
 
 def export_log(source: Path | str | None, out: Path, head: str | None) -> Verification:

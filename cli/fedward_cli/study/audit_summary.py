@@ -14,7 +14,7 @@ from fedward_cli.privacy.wording import shown
 from fedward_cli.report.rendering import render
 from fedward_cli.study.audit_protection import Protection
 from fedward_cli.study.pages import plain
-from fedward_node.gateway.audit import Verification, read_records
+from fedward_node.gateway.audit_log.audit import Verification, read_records
 from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.files import write_file
 from fedward_protocol.privacy.loss import Loss

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from fedward_cli.privacy.account import Account
 from fedward_cli.privacy.wording import summed_sites
-from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND
-from fedward_node.gateway.quota import most_updates, most_validations, planned_validations
+from fedward_node.gateway.limits.disclosure import PROGRESS_PER_SECOND
+from fedward_node.gateway.limits.quota import most_updates, most_validations, planned_validations
 from fedward_protocol.classifier import classes_of, has_exact_head
 from fedward_protocol.crashes import MOST_REPORTS, most_bits
 from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector

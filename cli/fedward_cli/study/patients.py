@@ -24,8 +24,8 @@ from fedward_cli.local.erasure import SiteFiles
 from fedward_imaging.importing.erasure import copies_in, state_folders
 from fedward_imaging.importing.report import CannotImportError
 from fedward_imaging.importing.state import PSEUDONYM, default_state, open_records
-from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.records import uses_of
+from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE

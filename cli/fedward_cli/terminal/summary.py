@@ -24,8 +24,8 @@ from fedward_cli.report.study import training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.curve import ROUNDS_IN_A_ROW, curve_lines
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.text import listed
 
 _MOST_ROWS = 16
 _MOST_LABELS = 8

@@ -18,9 +18,9 @@ from fedward_cli.errors import printable
 from fedward_cli.observation.progress import PREPARE, Progress, SiteProgress
 from fedward_cli.terminal.curve import ROUNDS_IN_A_ROW, curve_lines
 from fedward_cli.terminal.remaining import RemainingTime, in_words
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.scores.known_metrics import digits_of
+from fedward_protocol.text import listed
 
 _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
 _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}

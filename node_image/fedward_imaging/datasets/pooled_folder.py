@@ -14,11 +14,11 @@ from fedward_imaging.datasets.cases import Case, Folder, Notice, Origin
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_protocol.datasets.channels import may_be_missing
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.pools import pooled_name
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
 
 POOL_FORMAT = "pool"
 """The format of a pool whose sites have different layouts."""

@@ -9,8 +9,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
 
 
 class ExplainedError(RefusedError):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from fedward_autoconfig.draft import ConfigurationError, show_names
 from fedward_autoconfig.programs import configure_program
+from fedward_autoconfig.spec.draft import ConfigurationError, show_names
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import Reason, RefusedError
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import torch
 
-from fedward_autoconfig.sides import sided_axes
+from fedward_autoconfig.segmentation.sides import sided_axes
 from fedward_imaging.segmentation.augmentation import Crop, augment
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.sampling import Index, Sampler

@@ -12,8 +12,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.voxels.scans import Scan
-from fedward_protocol.datasets.comparison import Difference, listed
+from fedward_protocol.datasets.comparison import Difference
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.text import listed
 
 _CELLS = 8
 """The number of cells along each side of a picture's brightness pattern."""

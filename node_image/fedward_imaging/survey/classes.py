@@ -17,11 +17,11 @@ from fedward_imaging.datasets.splits.patients import with_common_patients
 from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_protocol.datasets.classes import PRESENT, class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import ClassStatistics, TargetStatistics
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.text import listed
 
 _PLAIN_TARGETS = re.compile("label|class|target|category|diagnosis|finding|grade|stage|subtype")
 FEWEST_PATIENTS = 10

@@ -14,8 +14,8 @@ from fedward_imaging.datasets.names import is_ct
 from fedward_imaging.survey.drawings import Drawing
 from fedward_imaging.survey.edges import better_fit
 from fedward_imaging.survey.statistics import MeasuredCase
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.text import listed
 
 _MOST_IN_BLANKS = 0.1
 _FEWEST_TO_COMPARE = 8

@@ -15,8 +15,9 @@ from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults
 from fedward_imaging.survey.measurements import Channel, Measurement, Scale
 from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
-from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO, any_of, listed, per_axis
+from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.text import any_of, listed, per_axis
 
 _NOT_HOUNSFIELD = {
     Scale.RAISED: "tissue lies near 1000 instead of 0, as if the intercept of -1024 was not applied",

@@ -43,7 +43,6 @@ from fedward_imaging.survey.measurements import Measurement, measure
 from fedward_imaging.survey.plausibility import implausible
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
 from fedward_protocol.datasets.classes import Wanted
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -54,6 +53,7 @@ from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import BuiltInTask, task_of_job
+from fedward_protocol.text import listed
 
 _QUANTILES = 200_000
 """The number of intensity quantiles kept per channel for all cases together, divided equally among the cases."""

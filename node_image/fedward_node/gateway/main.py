@@ -15,12 +15,12 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-from fedward_node.gateway.erasure import PendingRecords
-from fedward_node.gateway.guarded_log import GuardedLog, Paths
-from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.calls.service import Gateway
+from fedward_node.gateway.integrity.guarded_log import GuardedLog, Paths
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.readiness import find_problem as find_problem  # its released import path
-from fedward_node.gateway.service import Gateway
+from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_protocol import logs, probes
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import CertificateFolder

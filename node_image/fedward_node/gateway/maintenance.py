@@ -18,8 +18,10 @@ from tempfile import TemporaryDirectory
 
 from pydantic import JsonValue
 
-from fedward_node.gateway.audit import AuditLog, find_damage, read_genesis, sealed_records, verify
-from fedward_node.gateway.continuity import (
+from fedward_node.gateway.audit_log.audit import AuditLog, find_damage, read_genesis, sealed_records, verify
+from fedward_node.gateway.audit_log.log_copies import digest_log, log_files, receive_log, send_log
+from fedward_node.gateway.budgets.ledger import Note
+from fedward_node.gateway.integrity.continuity import (
     ARCHIVE,
     VOLUMES_LOST,
     Installation,
@@ -29,10 +31,8 @@ from fedward_node.gateway.continuity import (
     has_lost_volumes,
     note_origin,
 )
-from fedward_node.gateway.guarded_log import Paths, explain_damage, paused_gateway
-from fedward_node.gateway.ledger import Note
-from fedward_node.gateway.log_copies import digest_log, log_files, receive_log, send_log
-from fedward_node.gateway.policies import Policies, charge_missing, explain_removal
+from fedward_node.gateway.integrity.guarded_log import Paths, explain_damage, paused_gateway
+from fedward_node.gateway.integrity.policies import Policies, charge_missing, explain_removal
 from fedward_node.gateway.readiness import find_problem
 from fedward_protocol.files import replacing
 from fedward_protocol.pki import CertificateFolder

@@ -15,7 +15,7 @@ from pathlib import Path
 from prometheus_client import Counter, Gauge, Histogram, Info, Metric
 from prometheus_client.registry import Collector
 
-from fedward_node.gateway import egress
+from fedward_node.gateway.limits import egress
 from fedward_protocol.job_token import Budget, JobToken, PatientBudget
 from fedward_protocol.plan import MOST_METRICS, JobIdentity, first_names
 from fedward_protocol.probes import LabelledRegistry

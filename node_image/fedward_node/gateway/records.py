@@ -11,11 +11,11 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from fedward_node.gateway.accounting import DEFAULT_DELTA
-from fedward_node.gateway.cohorts import CohortStore
-from fedward_node.gateway.erasure import Holdings, PendingRecords, StoredJob
-from fedward_node.gateway.ledger import Ledger
-from fedward_node.gateway.policies import Policies
+from fedward_node.gateway.budgets.accounting import DEFAULT_DELTA
+from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.integrity.policies import Policies
+from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.erasure import Holdings, PendingRecords, StoredJob
 from fedward_protocol.datasets.erasure import Cause, Selection
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
-from fedward_autoconfig.channels import unused_channels
+from fedward_autoconfig.classification.targets import names_show_positive
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
-from fedward_autoconfig.scores import exact_scores_warning
-from fedward_autoconfig.targets import names_show_positive
+from fedward_autoconfig.inputs.channels import unused_channels
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.tasks import rules_of
+from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedward_autoconfig.capabilities import Capabilities, Capability
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.plan import Plan, Training, metric_name
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization

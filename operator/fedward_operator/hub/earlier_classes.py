@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.inheritance import inherit_targets
+from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import FieldError, UnresolvableError, given_fields
 from fedward_protocol.plan import Plan

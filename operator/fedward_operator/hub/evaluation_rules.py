@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from fedward_autoconfig.channels import has_some_channels, lacking_channels
+from fedward_autoconfig.inputs.channels import has_some_channels, lacking_channels
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
-from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.spec.capabilities import Capability
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata
 from fedward_operator.api.job import (

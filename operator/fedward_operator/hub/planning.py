@@ -11,9 +11,9 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
-from fedward_autoconfig.capabilities import Capabilities, Obstacle
-from fedward_autoconfig.earlier import UnfitModelError
 from fedward_autoconfig.inheritance import EarlierModel, Inheritance, inherit
+from fedward_autoconfig.spec.capabilities import Capabilities, Obstacle
+from fedward_autoconfig.spec.earlier import UnfitModelError
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, task_rules

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 
-from fedward_autoconfig.capabilities import Capabilities, Capability
 from fedward_autoconfig.model_size import most_weights
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.site import FederatedSiteStatus

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from pydantic import TypeAdapter, ValidationError
 
-from fedward_autoconfig.channels import are_shared
+from fedward_autoconfig.inputs.channels import are_shared
 from fedward_operator import reasons
 from fedward_operator.api.job.status import MOST_DATA_WARNINGS
 from fedward_operator.api.site import PublishedDataset

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedward_autoconfig.settings import Settings
+from fedward_autoconfig.spec.settings import Settings
 from fedward_autoconfig.tasks import rules_of
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.hub.evaluation_rules import Conflict

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from itertools import combinations
 
@@ -13,6 +13,7 @@ from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
+from fedward_protocol.text import listed, per_axis
 
 RESAMPLE = "With model.auto there is nothing to do, because it resamples all scans. Otherwise set training.spacing."
 """The remedy for spacings that differ."""
@@ -80,23 +81,6 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
 def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Difference]:
     """Return warnings about each of `targets` whose classes differ between the sites in their names or frequencies."""
     return [difference for target in targets for difference in _classes(sites, target)]
-
-
-def listed(names: Iterable[str], most: int = 5, separator: str = ", ") -> str:
-    """Join the first `most` names, and end with "and 3 more" if there are others."""
-    everything = list(names)
-    shown = separator.join(everything[:most])
-    return shown if len(everything) <= most else f"{shown} and {len(everything) - most} more"
-
-
-def any_of(statements: Iterable[str]) -> str:
-    """Join the distinct statements in alphabetical order with ", or ", for a message in which at least one is true."""
-    return listed(sorted(set(statements)), separator=", or ")
-
-
-def per_axis(numbers: Iterable[float]) -> str:
-    """Format a spacing or size: 0.7 × 0.7 × 5."""
-    return " × ".join(f"{number:g}" for number in numbers)
 
 
 def _by_site(values: Mapping[str, str]) -> str:

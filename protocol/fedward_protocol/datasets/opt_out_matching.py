@@ -15,10 +15,10 @@ from functools import cached_property
 from itertools import groupby
 
 from fedward_protocol.datasets import name_index
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
 from fedward_protocol.datasets.name_index import Named, NameIndex
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, Line
+from fedward_protocol.text import listed
 
 _ENDING = re.compile(r"\.[a-z][a-z0-9]{1,3}(\.gz)?$", re.IGNORECASE)
 _DATE = re.compile(r"(?<![\w.-])(\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](\d\d|\d{4}))(?![\w-])")

@@ -1,8 +1,8 @@
 import numpy as np
 import pytest
+from tests.unit.autoconfig.factories import plan_for, site
 from tests.unit.cli.trained_models import organ_plan
 from tests.unit.imaging.classification.factories import classifier_plan
-from tests.unit.protocol.configuration.factories import plan_for, site
 
 from fedward_imaging.training.plausibility import unlike_training
 

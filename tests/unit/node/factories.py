@@ -15,8 +15,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.channels import secure_channel
 
+from fedward_node.gateway.calls.service import Gateway
 from fedward_node.gateway.metrics import Metrics
-from fedward_node.gateway.service import Gateway
 from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol import job_token, rpc
 from fedward_protocol.pki import CertificateFolder, Identity, aggregator_name, gateway_name

@@ -17,7 +17,7 @@ from tests.process.in_process import fedward
 from tests.unit.node.factories import refusal_of
 
 from fedward_cli.local.processes import Ports
-from fedward_node.gateway.audit import AuditLog, read_genesis, verify
+from fedward_node.gateway.audit_log.audit import AuditLog, read_genesis, verify
 from fedward_protocol.plan import Model, Script
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb

@@ -288,7 +288,7 @@ def test_a_module_that_the_manual_runs_stays_where_it_is(module):
         (
             "import fedward_protocol.configuration.draft as found",
             "fedward_protocol.configuration.draft",
-            "fedward_autoconfig.draft",
+            "fedward_autoconfig.spec.draft",
         ),
     ],
 )

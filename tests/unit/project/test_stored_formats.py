@@ -15,8 +15,8 @@ from tests import releases
 from tests.unit.protocol.test_job_token import KEY, NOW, job_token
 
 from fedward_cli.jobs.job_file import load_job
-from fedward_node.gateway.accounting import Cost
-from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.budgets.accounting import Cost
+from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_protocol.encodings.patches import apply_patches
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.job_token import Budget, PatientBudget, verify

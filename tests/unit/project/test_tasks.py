@@ -21,11 +21,6 @@ TABLES = {
     "cli/fedward_cli/tasks/__init__.py",
     "cli/fedward_cli/records/result.py",
 }
-OWN_MODULES = {
-    "segmentation": {"protocol/fedward_autoconfig/schedule.py"},
-    "classification": {"protocol/fedward_autoconfig/targets.py"},
-}
-"""Besides those that have the task's name in their path."""
 NO_TASKS = {
     "node_image/fedward/__init__.py",  # exports the function `classification`
     "node_image/fedward_imaging/datasets/discovery/masks.py",  # names of folders
@@ -41,7 +36,7 @@ def sources(pattern):
     for path in sorted(ROOT.glob(f"[!.]*/fedward*/**/{pattern}")):
         name = path.relative_to(ROOT).as_posix()
         if name not in TABLES | NO_TASKS:
-            others = {task for task in TASKS if task not in name and name not in OWN_MODULES.get(task, ())}
+            others = {task for task in TASKS if task not in name}
             yield name, path.read_text(), others
 
 

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from tests.unit.server.aggregator_bench import DAY, FEDERATION, REF, Bench, ManualClock, SiteClient, update
 
-from fedward_node.gateway.masking import Masking
+from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import FedAvg, Rounds
 from fedward_protocol.reasons import Reason

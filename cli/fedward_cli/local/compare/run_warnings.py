@@ -11,8 +11,8 @@ from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.weaknesses import POOR_MODEL
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.label_check.verdicts import WARNINGS
+from fedward_protocol.text import listed
 
 
 @dataclass(slots=True)

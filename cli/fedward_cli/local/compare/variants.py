@@ -14,7 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.overrides import Override, parse_override
-from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.text import listed
 
 Kind = Literal["federated", "pooled", "alone"]
 FEDERATED: Kind = "federated"

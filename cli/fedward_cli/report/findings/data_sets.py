@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from fedward_cli.records import DataWarning, Finding, Result
 from fedward_cli.records.preparation import common_statement, severity_of, sites_of
 from fedward_cli.report.wording import plural, sentence
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.reasons import Reason
+from fedward_protocol.text import listed
 
 _OF_MOVED_MASKS = (NoticeCode.MASKS_MISPLACED, NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.LABEL_ON_BLANK)
 _SYMPTOMS: Mapping[str, Sequence[str]] = {

@@ -15,10 +15,10 @@ from fedward_cli.report.paired.coverage import ByRun, Coverage
 from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
 from fedward_cli.report.wording import plural
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.means import UNLIMITED
 from fedward_protocol.scores.known_metrics import known_metric, split_name
+from fedward_protocol.text import listed
 
 
 @dataclass(frozen=True, slots=True)

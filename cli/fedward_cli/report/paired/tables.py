@@ -13,9 +13,9 @@ from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.scores import PairedScores
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of
+from fedward_protocol.text import listed
 
 INTERVALS = (
     "A difference whose interval includes 0 may be chance. The intervals cover other patients of these sites, "

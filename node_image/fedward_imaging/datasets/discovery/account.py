@@ -26,10 +26,10 @@ from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of, is_unread_image
 from fedward_imaging.io.reading import companions
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.datasets.pools import POOL_FILE
 from fedward_protocol.plan import Data
+from fedward_protocol.text import listed
 
 _EXAMPLES = 3
 _MOST_NAMES_IN_PLACE = 3

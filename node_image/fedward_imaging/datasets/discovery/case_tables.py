@@ -24,9 +24,9 @@ from fedward_imaging.datasets.tables.table_search import are_splits, declared_ta
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.samples import evenly
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.text import listed
 
 IMAGE = "image"
 MASK = "mask"

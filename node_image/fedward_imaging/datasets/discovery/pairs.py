@@ -25,9 +25,9 @@ from fedward_imaging.datasets.path_patterns import LABEL
 from fedward_imaging.datasets.refusals import ExplainedError, OfferedDescription, UndescribedError
 from fedward_imaging.io.formats import SEGMENTS, ending_of
 from fedward_imaging.samples import evenly
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
 
 _FEW_PAIRS = 3
 _NO_MASK = (

@@ -13,9 +13,9 @@ from fedward_imaging.datasets.legend.summaries import Summary
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.voxels.census import is_near, without_near
 from fedward_imaging.datasets.voxels.shades import GREY, WHITES
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
 
 FOREGROUND = "foreground"
 """The label of masks with one value, unless dataset.json names it."""

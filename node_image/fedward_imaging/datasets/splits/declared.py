@@ -22,9 +22,9 @@ from fedward_imaging.datasets.splits.lists.search import HELD_OUT, Doubt, Source
 from fedward_imaging.datasets.splits.lists.wording import NOT_TEST
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
 
 _KEY = "splitFrom"
 _FOLDERS = ("folders",)

@@ -20,9 +20,9 @@ from fedward_imaging.datasets.tables.table import Row, Table, read_table
 from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
 
 TABLE = "labels.csv"
 

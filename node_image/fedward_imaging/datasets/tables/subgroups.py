@@ -18,11 +18,11 @@ from fedward_imaging.datasets.tables.table import Table, TableError
 from fedward_imaging.datasets.tables.table_search import readable_tables, table_split
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.pools import pooled_folders, pooled_name
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import BuiltInTask
+from fedward_protocol.text import listed
 
 
 @dataclass(frozen=True, slots=True)

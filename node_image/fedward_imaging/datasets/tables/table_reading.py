@@ -24,7 +24,7 @@ from fedward_imaging.datasets.tables.table import Table, is_named_labels
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split
 from fedward_imaging.datasets.tables.unused_columns import unclear_cell_notices, unused_column_notices
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
-from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.text import listed
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,9 +17,9 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.words import folder_words
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.text import listed
 
 _FEWEST_GROUPS = 5
 _LARGEST_GROUP = 30

@@ -20,11 +20,11 @@ from fedward_imaging.datasets.splits.lists.matching import CaseFinder, name_colu
 from fedward_imaging.datasets.splits.lists.search import documents_among
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUTS
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.reasons import Reason
+from fedward_protocol.text import listed
 
 _SET_ASIDE = re.compile(r"""set.?aside["']?\s*[:=]\s*(\[[^\]]*|(?:\s*-.*)+|.*)""", re.IGNORECASE)
 _DATE = re.compile(r"20[0-3]\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])")

@@ -12,7 +12,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_autoconfig.draft import show_names
+from fedward_autoconfig.spec.draft import show_names
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.regions import region_names

@@ -3,8 +3,8 @@
 import weakref
 
 import pytest
-from tests.unit.protocol.configuration import test_classification as classification
-from tests.unit.protocol.configuration.factories import plan_for, site
+from tests.unit.autoconfig.classification import test_classification as classification
+from tests.unit.autoconfig.factories import plan_for, site
 
 from fedward_autoconfig.model_size import most_weights
 from fedward_protocol import classifier

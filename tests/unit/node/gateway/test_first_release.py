@@ -16,8 +16,8 @@ from pydantic import ValidationError
 from tests import releases
 from tests.unit.node.factories import SITE, Audit, Site, Update
 
-from fedward_node.gateway.accounting import Cost
-from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.budgets.accounting import Cost
+from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_protocol import job_token, rpc
 from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.plan import Plan, explain_unreadable

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import grpc
 import pytest
 
-from fedward_node.gateway import egress
+from fedward_node.gateway.limits import egress
 from fedward_node.gateway.metrics import RECONNECT_S, Metrics
 from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.plan import MOST_METRICS, DifferentialPrivacy, JobIdentity, Training

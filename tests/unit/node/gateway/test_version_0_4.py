@@ -9,9 +9,9 @@ from tests.unit.node.factories import Audit, Site
 from tests.unit.node.scoring import noisy_of, released, subgroups_of
 
 from fedward_cli.study.audit_summary import Summary
-from fedward_node.gateway.audit import read_records, verify
-from fedward_node.gateway.continuity import count_uncharged
-from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.audit_log.audit import read_records, verify
+from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.integrity.continuity import count_uncharged
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb

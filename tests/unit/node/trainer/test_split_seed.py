@@ -6,7 +6,7 @@ from tests.unit.node.factories import SITE, make_plan
 
 from fedward.job_file import Job
 from fedward.splits import divide
-from fedward_autoconfig.capabilities import Capabilities
+from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey

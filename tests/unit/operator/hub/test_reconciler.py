@@ -5,9 +5,9 @@ import json
 from datetime import datetime, timedelta
 
 import pytest
+from tests.unit.autoconfig.classification.test_classification import hospital, plan_for
 from tests.unit.operator.hub.factories import KEY, NOON, SITES, UID, SimulatedJob, aggregator, progress, site_jobs, spec
 from tests.unit.operator.made_up_statistics import statistics
-from tests.unit.protocol.configuration.test_classification import hospital, plan_for
 
 from fedward_operator import naming
 from fedward_operator.conditions import StatusWriter, find

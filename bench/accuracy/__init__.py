@@ -1,0 +1,1 @@
+"""Benchmarks of how good models, intervals and checks are."""

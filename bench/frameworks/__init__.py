@@ -1,1 +1,0 @@
-"""One job written for each framework of `bench.compare`."""

@@ -1,0 +1,1 @@
+"""One job written for each framework of `bench.speed.compare`."""

@@ -1,0 +1,152 @@
+"""Start one framework in the namespaces of `bench.speed.compare`; print a round's seconds and the server's peak memory.
+
+Each driver returns a function that lists the server's processes. All processes end with this one.
+"""
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections import defaultdict
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+import numpy as np
+from hack.processes import DAY, Processes, anonymous_memory, children, write_job
+
+from bench.speed.frameworks.workload import FOLDER, ROUNDS, SITES, STAMPS
+from fedward_protocol.pki import Authority, Identity
+
+HERE = Path(__file__).parent
+LOG = FOLDER / "log"
+PORT = 8000
+FLOWER_PROJECT = """
+[project]
+name = "bench"
+version = "1.0.0"
+description = "A benchmark"
+license = "Apache-2.0"
+dependencies = []
+[tool.flwr.app]
+publisher = "bench"
+[tool.flwr.app.components]
+serverapp = "flower_app:server"
+clientapp = "flower_app:client"
+"""
+FLOWER_CONNECTION = f"""
+[superlink]
+default = "bench"
+[superlink.bench]
+address = "localhost:{PORT}"
+root-certificates = "{FOLDER}/ca.crt"
+"""
+
+started = []
+
+
+def fedward():
+    run = Processes(write_job(FOLDER, SITES, ROUNDS, HERE / "fedward_site.py"))
+    start(*run.commands.initialise().argv).wait()
+    aggregator = start(*run.commands.aggregator().argv)
+    for site in run.plan.sites:
+        start(*run.commands.gateway(site).argv)
+        start(*run.commands.trainer(site, FOLDER).argv)
+    return lambda: family(aggregator.pid)
+
+
+def flare():
+    start("python", HERE / "flare_job.py")
+    return lambda: [pid for pid in family(os.getpid()) if b"nvflare.private.fed.app.server" in command_line(pid)]
+
+
+def flower():
+    certify()
+    for file, text in {"app/pyproject.toml": FLOWER_PROJECT, ".flwr/config.toml": FLOWER_CONNECTION}.items():
+        (FOLDER / file).parent.mkdir()
+        (FOLDER / file).write_text(text)
+    shutil.copy(HERE / "flower_app.py", FOLDER / "app")
+    tls = ["--ssl-ca-certfile=ca.crt", "--ssl-certfile=tls.crt", "--ssl-keyfile=tls.key"]
+    link = start("flower-superlink", "--host=localhost", "--disable-runtime-dependency-installation", *tls)
+    wait_for_server()
+    for number in range(SITES):
+        start(
+            "flower-supernode", f"--superlink=localhost:{PORT}", "--root-certificates=ca.crt", f"--port={9100 + number}"
+        )
+    start("flwr", "run", "app", "bench", "--stream")
+    return lambda: family(link.pid)
+
+
+def flower_legacy():
+    certify()
+    server = start("python", HERE / "flower_legacy.py", "server")
+    wait_for_server()
+    for _ in range(SITES):
+        start("python", HERE / "flower_legacy.py", "site")
+    return lambda: family(server.pid)
+
+
+def start(*command):
+    environment = {**os.environ, "PYTHONPATH": f"{HERE}{os.pathsep}{os.environ['PYTHONPATH']}"}
+    with LOG.open("ab") as log:
+        started.append(subprocess.Popen(command, stdout=log, stderr=log, cwd=FOLDER, env=environment))
+    return started[-1]
+
+
+def certify():
+    now = datetime.now(UTC)
+    Authority.create("bench", now).issue(Identity("bench", "site", "server"), ["localhost"], now, DAY).write(FOLDER)
+
+
+def check_alive():
+    if started[-1].poll() is not None or any(process.poll() for process in started):
+        sys.exit(f"a process has ended early:\n{LOG.read_text()[-5000:]}")
+
+
+def wait_for_server():
+    while True:
+        check_alive()
+        with suppress(OSError), socket.create_connection(("localhost", PORT)):
+            return
+        time.sleep(0.2)
+
+
+def family(pid):
+    return [pid, *(member for child in children(pid) for member in family(child))]
+
+
+def command_line(pid):
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/cmdline").read_bytes()
+    return b""
+
+
+def beginnings():
+    """Return for each round when the last site received its model."""
+    stamps = defaultdict(list)
+    for line in STAMPS.read_text().splitlines():
+        number, at = line.split()
+        stamps[number].append(float(at))
+    return sorted(max(times) for times in stamps.values() if len(times) == SITES)
+
+
+def main():
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    STAMPS.touch()
+    drivers = {driver.__name__: driver for driver in (fedward, flare, flower, flower_legacy)}
+    list_server = drivers[sys.argv[1]]()
+    memory = 0
+    while len(beginnings()) < ROUNDS:
+        check_alive()
+        server = list_server()
+        for _ in range(10):
+            memory = max(memory, sum(map(anonymous_memory, server)))
+            time.sleep(0.05)
+    print(json.dumps([np.median(np.diff(beginnings())[1:]), memory]))
+
+
+if __name__ == "__main__":
+    main()

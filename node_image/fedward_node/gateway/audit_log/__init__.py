@@ -1,0 +1,1 @@
+"""The audit log, which records everything that leaves the hospital."""

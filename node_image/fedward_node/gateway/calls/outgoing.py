@@ -1,0 +1,223 @@
+"""Filter the messages that a trainer's session sends to the hub, and audit them before they leave."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from dataclasses import asdict, dataclass, replace
+
+from fedward_node.gateway.audit_log.audit import JobAudit
+from fedward_node.gateway.audit_log.terms import terms_of
+from fedward_node.gateway.limits import egress
+from fedward_node.gateway.limits.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
+from fedward_node.gateway.limits.quota import Quota
+from fedward_node.gateway.metrics import JobMetrics
+from fedward_node.gateway.scores import evaluations
+from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
+from fedward_node.gateway.scores.subgroups import ExactSubgroups
+from fedward_node.gateway.storage.cohorts import Cohorts
+from fedward_protocol import rpc
+from fedward_protocol.crashes import CrashPlace
+from fedward_protocol.datasets.cohort import Part
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.wire import federation_pb2 as pb
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """An evaluation that the hub has requested."""
+
+    model_digest: bytes
+    is_test: bool
+
+
+class _ProgressLimit:
+    """A token bucket that limits how often a trainer's progress reports are passed on to the hub.
+
+    These reports are not written to the audit log, so they must not be able to carry much data.
+    """
+
+    def __init__(self) -> None:
+        self._left = float(PROGRESS_BURST)
+        self._counted_at = time.monotonic()
+
+    def take(self) -> bool:
+        now = time.monotonic()
+        self._left = min(PROGRESS_BURST, self._left + (now - self._counted_at) * PROGRESS_PER_SECOND)
+        self._counted_at = now
+        if self._left < 1:
+            return False
+        self._left -= 1
+        return True
+
+
+class Outgoing:
+    """Filters the messages of one trainer's session, so that the hub receives only what the job and the policy allow.
+
+    The methods raise RefusedError for a message with invalid values.
+    """
+
+    def __init__(
+        self,
+        token: JobToken,
+        plan: Plan,
+        splits: evaluations.Splits,
+        audit: JobAudit,
+        metrics: JobMetrics,
+        cohorts: Cohorts,
+        noisy: NoisyReleases,
+        subgroups: ExactSubgroups,
+        quota: Quota,
+    ) -> None:
+        self._quota = quota
+        self._subgroups = subgroups
+        self._noisy = noisy
+        self._cohorts = cohorts
+        self._token = token
+        self._plan = plan
+        self._splits = splits
+        self._audit = audit
+        self._metrics = metrics
+        self._allowance = Allowance.of_token(token, plan)
+        self._request: _Request | None = None
+        self._round = 0  # which the hub has requested from the site
+        self._progress_limit = _ProgressLimit()
+
+    def follow(self, instruction: pb.HubMessage) -> None:
+        """Remember the round and the evaluation that the hub has requested. The trainer may answer only those."""
+        match instruction.WhichOneof("body"):
+            case "train":
+                self._round = instruction.train.round
+                if instruction.train.evaluate:
+                    self._request = _Request(instruction.train.model.digest, is_test=False)
+            case "evaluate":
+                self._round = instruction.evaluate.model.round
+                self._request = _Request(instruction.evaluate.model.digest, instruction.evaluate.test)
+            case "wait":
+                self._round = 0
+
+    async def hello(self, received: pb.Hello) -> pb.Hello:
+        """Filter a trainer's first message, write it to the audit log, and return the version that the hub may receive.
+
+        Numbers of cases that must not leave the site are set to 0.
+        """
+        hello = egress.hello(received, self._token.min_cases)
+        self._cohorts.announce(self._token, received.validation_cases)
+        if is_small_group(hello.validation_cases, self._cohorts.min_count(self._token)):
+            hello.validation_cases = 0
+        is_secret = self._allowance.is_masked or self._token.hides_training_cases
+        if is_secret or is_small_group(self._patients("training"), self._token.min_cases):
+            hello.training_cases = 0
+        if self._allowance.noise or is_small_group(self._patients("validation"), self._token.min_cases):
+            hello.validation_cases = 0
+        counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
+        cases = {name: getattr(hello, name) for name in counts}
+        if hello.traits:
+            cases["traits"] = list(hello.traits)
+        await self._audit.write("attend", self._token, **cases, terms=terms_of(self._token, self._plan))
+        _log.info("trainer connected", extra=cases)
+        return hello
+
+    async def filter(self, message: pb.SiteMessage) -> pb.SiteMessage | None:
+        """Return the version of a trainer's message that the hub may receive, or None if the message is dropped.
+
+        This handles every message of a session except the first, which goes through `hello`.
+        """
+        match message.WhichOneof("body"):
+            case "heartbeat":
+                return pb.SiteMessage(heartbeat=pb.Heartbeat())
+            case "progress":
+                return self._progress(message.progress)
+            case "evaluation":
+                return await self._evaluation(message.evaluation)
+            case "failure":
+                return await self._failure(message.failure)
+        return None
+
+    def _patients(self, part: Part) -> int:
+        return self._cohorts.patients(self._token, part)
+
+    def _progress(self, received: pb.Progress) -> pb.SiteMessage:
+        progress = egress.progress(received, self._allowance.exports, self._token.min_cases)
+        progress.round = self._round
+        if self._allowance.is_masked:
+            # The first step's share of all steps would reveal the number of training cases.
+            progress.fraction = round(progress.fraction, 1)
+        if self._allowance.noise and progress.stage == "evaluate":
+            progress.fraction = 0.0  # it would count the held-out cases
+        self._metrics.show_progress(received)
+        if not self._progress_limit.take():
+            return pb.SiteMessage(heartbeat=pb.Heartbeat())
+        return pb.SiteMessage(progress=progress)
+
+    async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
+        cases = take_cases(received, self._allowance)
+        part: Part = "test" if received.test else "validation"
+        self._cohorts.cap_counts(received, self._token, part)
+        min_count = self._cohorts.min_count(self._token, part, received)
+        evaluation = egress.evaluation(received, min_count, self._plan.evaluation.most_metrics)
+        patients = self._patients(part)
+        evaluations.release(received, evaluation, self._token, self._plan, patients, min_count)
+        if self._request != _Request(evaluation.model_digest, evaluation.test):
+            _log.warning("dropped an evaluation that the hub did not request")
+            return None
+        if not self._splits.allow(evaluation, self._token, self._plan):
+            _log.warning("dropped an evaluation that the plan does not include, or a second, different test")
+            return None
+        self._request = None
+        spent = {}
+        if cases is not None:
+            model = pb.ModelRef(round=evaluation.round, digest=evaluation.model_digest)
+            await self._noisy.add(evaluation, cases, self._token, self._plan, model, patients)
+            epsilon, delta = await self._noisy.patient_loss(self._token)
+            spent = {"reported_spent_epsilon": epsilon, "reported_spent_delta": delta}
+        elif evaluation.test and self._allowance.subgroups:
+            single = received.summaries.cases
+            allowance = replace(self._allowance, min_cases=min_count)
+            await asyncio.to_thread(self._subgroups.add, evaluation, single, allowance, self._plan)
+        self._cohorts.hide_departures(received, evaluation, self._token, part)
+        await self._audit.write(
+            "evaluation",
+            self._token,
+            round=evaluation.round,
+            model=evaluation.model_digest.hex(),
+            split=part,
+            seconds=evaluation.evaluate_seconds,
+            metrics=evaluations.metric_facts(evaluation.metrics),
+            **evaluations.summary_facts(evaluation, self._plan),
+            **spent,
+        )
+        self._metrics.evaluations.inc()
+        if not evaluation.test:
+            self._metrics.show_evaluation(evaluation.metrics)
+        return pb.SiteMessage(evaluation=evaluation)
+
+    async def _failure(self, received: pb.Refusal) -> pb.SiteMessage:
+        failure = egress.failure(received)
+        _log.error("the trainer cannot take part; its log has the details", extra={"reason": failure.reason})
+        facts = {}
+        if place := self._crash_place(received):
+            facts["crash"] = asdict(place)
+            failure.crash.CopyFrom(pb.CrashPlace(**asdict(place)))
+        await self._audit.write("failure", self._token, reason=failure.reason, **facts)
+        return pb.SiteMessage(failure=failure)
+
+    def _crash_place(self, received: pb.Refusal) -> CrashPlace | None:
+        """Return the file and line at which the trainer's program crashed, if the hub may receive them; otherwise None.
+
+        The failure itself is reported in any case, or the hub would keep waiting.
+        """
+        place = rpc.crash_place(received, self._plan.model) if self._allowance.has_crash_place else None
+        if place is None:
+            return None
+        try:
+            return place if self._quota.take_crash_place(self._token) else None
+        except (OSError, RefusedError):
+            _log.warning("the place of a crash could not be counted, so it stays here")
+            return None

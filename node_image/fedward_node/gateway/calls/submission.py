@@ -1,0 +1,516 @@
+"""Send trainers' updates from the gateway to the hub.
+
+An update is first filtered. Then its privacy loss is recorded in the ledger, it is recorded in the audit log, and only
+then is it sent. Without filters and secure aggregation, it is forwarded while it arrives from the trainer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import logging
+import math
+import tempfile
+from collections.abc import AsyncGenerator, Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from shutil import rmtree
+from typing import TYPE_CHECKING
+
+import grpc
+from pydantic import TypeAdapter
+
+from fedward_node.gateway.audit_log.audit import JobAudit
+from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.budgets.migration import adopt_release
+from fedward_node.gateway.calls.relay import check_sender, check_training_size
+from fedward_node.gateway.limits import egress
+from fedward_node.gateway.limits.bandwidth import Limiter
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.limits.quota import Quota
+from fedward_node.gateway.metrics import Metrics
+from fedward_node.gateway.scores import evaluations
+from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
+from fedward_node.gateway.storage.cohorts import Cohorts
+from fedward_node.gateway.updates.filters import Release, filter_update
+from fedward_node.gateway.updates.keys import derive_key, load_key
+from fedward_node.gateway.updates.masking import MaskedUpdate, Masking
+from fedward_node.gateway.updates.receiving import STALL_S, IncomingUpdate, SubmitContext
+from fedward_node.sending import file_chunks, send_update, submitter
+from fedward_protocol.encodings.updates import largest_update_nbytes
+from fedward_protocol.files import digest_file, write_file
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Encoding, Exclude, Filter, Plan
+from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy.composition import round_cost
+from fedward_protocol.profiles import SCAN_PROFILE
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import (
+    BlockSource,
+    Compression,
+    Layout,
+    chunk_data,
+    header_nbytes,
+)
+from fedward_protocol.wire import federation_pb2 as pb
+from fedward_protocol.wire.federation_pb2_grpc import FederationStub
+
+if TYPE_CHECKING:
+    from fedward_protocol.wire.federation_pb2_grpc import FederationAsyncStub
+
+__all__ = ["STALL_S", "Submissions", "SubmitContext"]
+
+_RELEASE = TypeAdapter(Release)
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Submission:
+    """An update whose header a trainer has sent to the gateway, with everything needed to process it.
+
+    Attributes:
+        header: the update's header, as the gateway has checked and rebuilt it.
+        loss: the (ε, δ) for one patient that the trainer reports.
+        context: the trainer's call, from which the update's chunks are read.
+        channel: the channel to the aggregator.
+        withheld: the filters with which the gateway keeps back tensors that must not leave, such as a scan profile.
+            They run before the filters of job and policy.
+    """
+
+    token: JobToken
+    plan: Plan
+    header: pb.UpdateHeader
+    loss: tuple[float, float]
+    context: SubmitContext
+    channel: grpc.aio.Channel
+    withheld: tuple[Filter, ...]
+
+    @property
+    def filters(self) -> tuple[Filter, ...]:
+        return (*self.withheld, *Allowance.of_token(self.token, self.plan).filters)
+
+    @property
+    def encoding(self) -> Encoding:
+        return "fp32" if self.plan.aggregation.is_secure else self.plan.transport.encoding
+
+
+class Submissions:
+    """Sends updates to aggregators.
+
+    A filtered update is kept until the aggregator has acknowledged it, so that a repeated submission sends the same
+    bytes and is charged once. Its files are `.json` (a description), `.DIGEST.safetensors` (the update) and in the end
+    `.receipt`. Syncing the update to disk would take much of a round, so it is made again if a power cut damages it.
+
+    Args:
+        state: the gateway's folder.
+        masking: masks the updates of jobs with secure aggregation.
+        audit: the audit log.
+        metrics: the gateway's metrics.
+        cohorts: the source of each job's numbers of patients.
+    """
+
+    def __init__(
+        self, state: Path, masking: Masking, audit: JobAudit, metrics: Metrics, cohorts: Cohorts | None = None
+    ) -> None:
+        self._cohorts = cohorts or Cohorts(state, audit)
+        self._folder = state / "releases"
+        self._folder.mkdir(parents=True, exist_ok=True)
+        self._key = load_key(state / "noise.key")
+        self._ledger = Ledger(state / "ledger.db")
+        self._quota = Quota(state)
+        self._noisy = NoisyReleases(state, metrics)
+        self._masking, self._audit, self._metrics = masking, audit, metrics
+        self._layouts: dict[tuple[str, int], Layout] = {}
+        self._relayed: dict[str, IncomingUpdate] = {}
+        self._uploads = Limiter("upload")
+        self._filtering = asyncio.Lock()  # filters need a whole core, and scratch space as large as the model
+
+    async def submit(
+        self, token: JobToken, plan: Plan, context: SubmitContext, channel: grpc.aio.Channel
+    ) -> pb.UpdateReply:
+        """Send a trainer's update, and return the aggregator's answer.
+
+        Args:
+            token: the trainer's job token.
+            plan: the job.
+            context: the trainer's `SubmitUpdate` call.
+            channel: the channel to the aggregator.
+
+        Raises:
+            RefusedError: the update may not leave, or is not what its header says.
+            grpc.aio.AioRpcError, ConnectionError: the aggregator refused the call, or the connection broke.
+            OSError: the disk is full or broken.
+        """
+        part = await context.read()
+        if not isinstance(part, pb.UpdatePart) or part.WhichOneof("body") != "header":
+            raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a header")
+        check_sender(token, part.header.job, part.header.site)
+        allowance = Allowance.of_token(token, plan)
+        cases = take_cases(part.header.report, allowance)
+        self._cohorts.cap_counts(part.header.report, token)
+        min_count = self._cohorts.min_count(token, "validation", part.header.report)
+        header = egress.header(part.header, min_count, plan.evaluation.most_metrics)
+        validated = self._cohorts.patients(token, "validation")
+        evaluations.release(part.header.report, header.report, token, plan, validated, min_count)
+        loss = egress.privacy_loss(part.header)
+        if not allowance.has_updates:
+            raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
+        check_training_size(token, max(header.samples, 1), self._cohorts)
+        self._apply_quota(token, plan, header)
+        self._cohorts.hide_departures(part.header.report, header.report, token, "validation")
+        if allowance.noise and plan.training.differential_privacy:
+            header.report.train_loss = math.nan
+        if cases is not None:
+            model = pb.ModelRef(round=max(header.round, 1) - 1, digest=header.model_digest)
+            await self._noisy.add(header.report, cases, token, plan, model, validated)
+
+        withheld = await self._withheld(header, plan, channel)
+        submission = _Submission(token, plan, header, loss, context, channel, withheld)
+        if plan.aggregation.is_secure:
+            return await self._submit_masked(submission)
+        if submission.filters:
+            return await self._submit_filtered(submission)
+        return await self._submit_unchanged(submission)
+
+    async def _withheld(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> tuple[Filter, ...]:
+        """Return a filter that zeroes the tensor `scan_profile` if it is large enough to hold a covariance; or none.
+
+        That tensor describes the site's training scans. Trainers of version 0.5 put a covariance into it, which must
+        not leave the site.
+        """
+        if plan.training.prediction_checks and (await self._layout(header, plan, channel)).has_room_for_covariance:
+            return (Exclude(name="exclude", tensors=(SCAN_PROFILE,)),)
+        return ()
+
+    def _apply_quota(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> None:
+        """Refuse an update if the site has already sent as many as the plan allows.
+
+        If only the allowed number of validations is exceeded, the scores are removed from `header` instead.
+        """
+        # The ε of shared noise holds for the plan's rounds, each with one version.
+        is_unplanned = shared_noise.settings_of(plan) is not None and not 1 <= header.round <= plan.rounds.count
+        if is_unplanned or not self._quota.take_update(token, plan, header):
+            detail = f"the hub asks for more updates than the plan's {plan.rounds.count} rounds; it needs a new job"
+            raise RefusedError(Reason.PLAN_MISMATCH, detail)
+        report = header.report
+        has_scores = bool(report.metrics) or report.HasField("summaries")
+        if has_scores and not self._quota.take_validation(token, plan, header.model_digest):
+            _log.warning("dropped the scores of a validation that the plan does not include")
+            report.ClearField("metrics")
+            report.ClearField("summaries")
+
+    async def _submit_unchanged(self, submission: _Submission) -> pb.UpdateReply:
+        header = submission.header
+        await self._layout(header, submission.plan, submission.channel)  # refuses an update that is too large
+        chunks = partial(self._relayed_update(header).relay, submission.context)
+        return await self._send(submission, Release(header.digest.hex(), header.nbytes), chunks)
+
+    async def _submit_filtered(self, submission: _Submission) -> pb.UpdateReply:
+        description = self._description(submission, self._release_key(submission).hex()[:32])
+        adopt_release(description, submission.header, submission.filters, submission.encoding)
+        return await self._submit_once(submission, description)
+
+    async def _submit_masked(self, submission: _Submission) -> pb.UpdateReply:
+        # Two updates under the same masks would reveal their difference. A round therefore has one description,
+        # whatever the trainer submits later.
+        return await self._submit_once(submission, self._description(submission, "masked"))
+
+    async def _submit_once(self, submission: _Submission, description: Path) -> pb.UpdateReply:
+        """Filter an update and send it to the hub, reusing the results of an earlier try.
+
+        `description` is the JSON file that describes the filtered update. A stored update is not filtered again, and
+        one that the hub has acknowledged is not sent again.
+        """
+        receipt = description.with_suffix(".receipt")
+        if receipt.exists():
+            return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))
+        release = await asyncio.to_thread(_find_stored, description)
+        if release is None:
+            release = await self._make_release(submission, description)
+        file = _update_file(description, release)
+        reply = await self._send(submission, release, partial(file_chunks, file))
+        if reply.WhichOneof("body") == "receipt":
+            write_file(receipt, reply.receipt.SerializeToString())
+            file.unlink(missing_ok=True)
+        return reply
+
+    async def _make_release(self, submission: _Submission, description: Path) -> Release:
+        token, plan, header = submission.token, submission.plan, submission.header
+        layout = await self._layout(header, plan, submission.channel)
+        if shared_noise.settings_of(plan):
+            await self._check_first_version(token, header)
+        mask = None
+        if plan.aggregation.is_secure:
+            await self._masking.wait(token, header.round)
+            mask = partial(self._masking.mask, token, plan, header)
+        raw = await self._store(header, description, submission.context)
+        # Continues if the trainer disconnects; it will submit the same update again.
+        return await asyncio.shield(self._filter(submission, raw, layout, description, mask))
+
+    async def _check_first_version(self, token: JobToken, header: pb.UpdateHeader) -> None:
+        """Refuse a second, different update for the same round, in a job whose sites each add a share of the noise.
+
+        From two sums for one round, the hub could average out the noise, also that of the sites which sent only once.
+        """
+        sent = await asyncio.to_thread(self._ledger.updates_of, token, header.round)
+        if sent - {header.digest.hex()}:
+            detail = f"another update of round {header.round} has left, and shared noise allows no second one; "
+            detail += "start a new job, and give trainers a stateVolume"
+            raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
+
+    async def _send(
+        self, submission: _Submission, release: Release, chunks: Callable[[Compression, int], AsyncGenerator[bytes]]
+    ) -> pb.UpdateReply:
+        """Record an update in the ledger and the audit log, send it to the hub, and return the hub's reply."""
+        token, plan, header = submission.token, submission.plan, submission.header
+        await self._charge_and_record(submission, release)
+        metrics = self._metrics.of(token.job)
+        metrics.released.inc()
+        metrics.most_metrics = plan.evaluation.most_metrics  # after a restart, an update may precede the hello
+        metrics.show_evaluation(header.report.metrics)
+        if plan.aggregation.is_secure:
+            _hide_number_of_cases(header, release)
+
+        def paced(offset: int) -> AsyncGenerator[bytes]:
+            return self._uploads.paced(token, chunks(plan.transport.compression, offset))
+
+        call = submitter(submission.channel)()
+        try:
+            return await send_update(call, header, paced, metrics.up.inc)
+        except RefusedError as refused:  # the update does not match its header; a part may have left
+            await self._audit.write("failure", token, round=header.round, digest=release.digest, reason=refused.reason)
+            raise
+        finally:
+            call.cancel()
+
+    async def _charge_and_record(self, submission: _Submission, release: Release) -> None:
+        """Record an update's privacy loss in the ledger, and write its audit record.
+
+        The submission's header is also changed to describe the filtered update, `release`, instead of the trainer's.
+        """
+        token, header, loss = submission.token, submission.header, submission.loss
+        gaussian = round_cost(submission.plan)
+        spent, reported = await asyncio.to_thread(
+            self._ledger.charge_update,
+            token,
+            header.round,
+            header.digest.hex(),
+            release.digest,
+            release.cost,
+            loss,
+            gaussian,
+            max(0, submission.plan.rounds.count - header.round),
+        )
+        reported_delta = None
+        if reported:  # read together, because another job may have been charged meanwhile
+            reported, reported_delta = await asyncio.to_thread(self._ledger.patient_loss, token)
+
+        header.release.CopyFrom(
+            pb.Release(
+                filters=release.filters,
+                epsilon=release.epsilon,
+                delta=release.delta,
+                spent_epsilon=spent or 0.0,
+                meaningful=release.meaningful,
+                nbytes_in=release.nbytes_in or header.nbytes,
+                filter_seconds=release.seconds,
+            )
+        )
+        header.digest, header.nbytes = bytes.fromhex(release.digest), release.nbytes
+        is_secure = submission.plan.aggregation.is_secure
+        report = header.report
+        await self._audit.write(
+            "update",
+            token,
+            round=header.round,
+            digest=release.digest,
+            nbytes=header.nbytes,
+            nbytes_in=header.release.nbytes_in,
+            model=header.model_digest.hex(),
+            samples=header.samples,
+            steps=report.steps,
+            loss=report.train_loss if math.isfinite(report.train_loss) else None,
+            seconds=[report.fetch_seconds, report.evaluate_seconds, report.train_seconds],
+            metrics=evaluations.metric_facts(report.metrics),
+            **evaluations.summary_facts(report, submission.plan),
+            filters=list(release.filters),
+            # Null without a guarantee; an ε of 0 would be the strongest one.
+            epsilon=release.epsilon or None,
+            delta=release.delta or None,
+            spent_epsilon=spent or None,
+            meaningful=release.meaningful,
+            reported_epsilon=loss[0] or None,
+            reported_delta=loss[1] or None,
+            reported_spent_epsilon=reported or None,
+            reported_spent_delta=reported_delta,
+            mu_squared=gaussian,
+            masked_with=self._masking.peers(token, header.round) if is_secure else None,
+            **_noise_facts(submission.plan),
+        )
+        _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": release.filters})
+
+    def forget(self, job: str) -> None:
+        """Delete a job's stored filtered updates, and its secure-aggregation masks, which must not be used again."""
+        self._masking.forget(job)
+        rmtree(self._job_folder(job), ignore_errors=True)
+
+    def sweep(self, jobs: Collection[str]) -> None:
+        """Delete the stored filtered updates of all jobs except `jobs`.
+
+        Nothing is lost, because filtering an update again gives the same bytes.
+        """
+        kept = {self._job_folder(job) for job in jobs}
+        for folder in self._folder.iterdir():
+            if folder not in kept:
+                rmtree(folder, ignore_errors=True)
+        self._layouts = {key: layout for key, layout in self._layouts.items() if key[0] in jobs}
+        self._relayed = {job: update for job, update in self._relayed.items() if job in jobs}
+
+    def _relayed_update(self, header: pb.UpdateHeader) -> IncomingUpdate:
+        """Return the state of the job's interrupted upload if `header` is of the same update, or else a new state."""
+        job = header.job.uid
+        if job not in self._relayed or not self._relayed[job].matches(header):
+            self._relayed[job] = IncomingUpdate(header)
+        return self._relayed[job]
+
+    def _job_folder(self, job: str) -> Path:
+        # The uid comes from the hub, so it is not used as a file name.
+        return self._folder / hashlib.sha256(job.encode()).hexdigest()[:32]
+
+    def _description(self, submission: _Submission, name: str) -> Path:
+        token = submission.token
+        return self._job_folder(token.job.uid) / f"{token.attempt}-{submission.header.round}-{name}.json"
+
+    def _release_key(self, submission: _Submission) -> bytes:
+        """Derive the secret key that seeds the noise which the filters add to an update.
+
+        The key is the same only if the same update is submitted again with the same filters and encoding.
+        """
+        token, header = submission.token, submission.header
+        settings = json.dumps([rule.model_dump(mode="json") for rule in submission.filters], sort_keys=True)
+        return derive_key(
+            self._key, token.job.uid, token.attempt, header.round, header.digest.hex(), settings, submission.encoding
+        )
+
+    async def _layout(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> Layout:
+        """Return the names and shapes of the model's tensors, which are fetched from the hub once for each attempt.
+
+        Raises:
+            RefusedError: TOO_LARGE, the update has more bytes than any of this model.
+        """
+        key = (header.job.uid, header.job.attempt)
+        if key not in self._layouts:
+            stub: FederationAsyncStub = FederationStub(channel)
+            call = stub.FetchModel(pb.FetchModelRequest(job=header.job, digest=header.model_digest, header_only=True))
+            prefix = b""
+            try:
+                async for chunk in call:
+                    prefix += chunk_data(chunk)
+                    if len(prefix) >= header_nbytes(prefix):
+                        break
+            finally:
+                call.cancel()
+            self._layouts[key] = Layout.parse(prefix)
+        largest = largest_update_nbytes(self._layouts[key], plan.transport.encoding)
+        if header.nbytes > largest:
+            detail = f"{header.nbytes} bytes; an update of this model has {largest} at most"
+            raise RefusedError(Reason.TOO_LARGE, detail)
+        return self._layouts[key]
+
+    async def _store(self, header: pb.UpdateHeader, description: Path, context: SubmitContext) -> Path:
+        """Write the trainer's update to a new file and return it."""
+        folder = description.parent
+        folder.mkdir(exist_ok=True)
+        for old in folder.iterdir():
+            if not old.name.startswith(f"{header.job.attempt}-{header.round}-"):
+                old.unlink()
+        with tempfile.NamedTemporaryFile(dir=folder, prefix=description.stem, suffix=".raw", delete=False) as file:
+            try:
+                # In one piece: the noise is derived from the digest, so the file must have exactly that digest.
+                async for _, data in IncomingUpdate(header).receive(context):
+                    file.write(data)
+            except BaseException:
+                Path(file.name).unlink()  # noqa: ASYNC240 - takes no time
+                raise
+        return Path(file.name)
+
+    async def _filter(
+        self,
+        submission: _Submission,
+        raw: Path,
+        layout: Layout,
+        description: Path,
+        mask: Callable[[BlockSource, Layout], MaskedUpdate] | None,
+    ) -> Release:
+        """Filter the update in the file `raw`, store the result, and delete `raw`."""
+        key = self._release_key(submission)
+
+        def run() -> Release:
+            draft = raw.with_suffix(".draft")
+            try:
+                if found := _find_stored(description):  # made for an earlier call of the same trainer
+                    return found
+                # Read before masking: the next round deletes the masks first, and this description later.
+                before = _read_release(description) if mask else None
+                release = filter_update(
+                    raw, layout, submission.filters, submission.encoding, draft, key, mask, submission.plan.model
+                )
+                if before and (before.digest, before.masked_samples) != (release.digest, release.masked_samples):
+                    detail = "the masked update is damaged, and the trainer has another one now"
+                    raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
+                draft.replace(_update_file(description, release))
+                write_file(description, _RELEASE.dump_json(release))
+                self._metrics.filter_seconds.observe(release.seconds)
+                return release
+            finally:
+                raw.unlink()
+                draft.unlink(missing_ok=True)
+
+        async with self._filtering:
+            return await asyncio.to_thread(run)
+
+
+def _noise_facts(plan: Plan) -> dict[str, float]:
+    """Return the audit fields of a job in which each site adds a share of the privacy noise; empty for other jobs.
+
+    The fields are the number of sites that are assumed to collude with the hub, and the ε that would hold if only this
+    site's noise were added.
+    """
+    shared = shared_noise.settings_of(plan)
+    if shared is None:
+        return {}
+    return {"colluding_sites": shared.colluding_sites, "job_epsilon_alone": shared_noise.epsilon_alone(plan)}
+
+
+def _hide_number_of_cases(header: pb.UpdateHeader, release: Release) -> None:
+    header.masked_samples = release.masked_samples
+    header.samples = 0
+    header.report.steps = 0
+    # The exact mean would reveal its denominator, the number of steps.
+    header.report.train_loss = float(f"{header.report.train_loss:.3g}")
+
+
+def _update_file(description: Path, release: Release) -> Path:
+    return description.with_suffix(f".{release.digest}.safetensors")
+
+
+def _read_release(description: Path) -> Release | None:
+    return _RELEASE.validate_json(description.read_bytes()) if description.exists() else None
+
+
+def _find_stored(description: Path) -> Release | None:
+    """Read the JSON file `description`, which describes a filtered update from an earlier try to send it.
+
+    Return None if the update must be filtered again, because the description is missing, or because the update's file
+    is missing or damaged and the aggregator has not acknowledged it.
+    """
+    if release := _read_release(description):
+        with suppress(FileNotFoundError):
+            if digest_file(_update_file(description, release)).digest.hex() == release.digest:
+                return release
+        if description.with_suffix(".receipt").exists():
+            return release
+    return None

@@ -1,0 +1,1 @@
+"""Keep budgets and audit log valid after a restore, a damage or a change of policy."""

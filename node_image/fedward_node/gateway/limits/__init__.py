@@ -1,0 +1,1 @@
+"""Which fields may leave the hospital, how often, and how fast."""

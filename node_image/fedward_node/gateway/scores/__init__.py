@@ -1,0 +1,1 @@
+"""Which scores may leave the hospital, exactly or with noise."""

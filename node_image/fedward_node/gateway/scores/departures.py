@@ -1,0 +1,100 @@
+"""Withhold a split's exact scores once its patients have changed during a job, for example through an opt-out.
+
+Scores with and without a patient differ by that patient: 18 malignant cases before an opt-out and 17 after it are a
+diagnosis. Noisy scores need no such rule, because their ε covers a patient's absence.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_node.gateway.scores.evaluations import Report
+from fedward_protocol.datasets.cohort import Cohort, Part
+from fedward_protocol.files import write_file
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.scores.overall import WITHHELD
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class PartSize:
+    """The size of one split (training, validation or test) of a job's cohort, and whether patients have opted out.
+
+    Attributes:
+        patients: the number of the split's patients who have not opted out.
+        has_departures: whether a patient of this split has opted out since the job began.
+        missing: the number of cases in all splits that are deleted, unusable or held back.
+        is_cohort_whole: whether all splits still have all of their patients and cases.
+        cases: the number of the split's cases whose patients have not opted out.
+        cases_by_patient: the number of cases of each of these patients, the largest first; None without a cohort.
+    """
+
+    patients: int
+    has_departures: bool
+    missing: int
+    is_cohort_whole: bool = True
+    cases: int = 0
+    cases_by_patient: tuple[int, ...] | None = None
+
+    @classmethod
+    def of(cls, cohort: Cohort, part: Part) -> PartSize:
+        has_departures = any(member.has_left and member.part == part for member in cohort.members)
+        is_whole = not cohort.changes.missing and not any(member.has_left for member in cohort.members)
+        counts = Counter(member.patient for member in cohort.members if member.part == part and not member.has_left)
+        by_patient = tuple(sorted(counts.values(), reverse=True)) if cohort.members else None
+        return cls(len(counts), has_departures, cohort.changes.missing, is_whole, counts.total(), by_patient)
+
+    def count_for(self, patients: int, total: int) -> int:
+        """Convert a minimum number of patients into a minimum for the counts that a training program reports.
+
+        Return the smallest number of the split's items that is sure to come from at least `patients` patients. `total`
+        is the number of items that the program counts in the split. If that exceeds the split's cases, the program has
+        cut them up, as into slices, and each case is assumed to have the same number of pieces. For a split without
+        cases, return a number that no count reaches.
+        """
+        if patients <= 1 or self.cases_by_patient is None:
+            return patients
+        if not self.cases:
+            return sys.maxsize
+        of_too_few = sum(self.cases_by_patient[: patients - 1])
+        return max(patients, of_too_few * max(total, self.cases) // self.cases + 1)
+
+
+class Departures:
+    """Stores each split's size when its exact scores are first sent, to notice later that patients have left."""
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "scored"
+
+    def hide(self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize) -> None:
+        """Remove the scores from a message if the split's patients have changed since the split was first scored.
+
+        `leaving` is the message, on its way to the hub. A marker then shows the hub that scores were withheld. The
+        decision is based on `received`, the trainer's original message. `leaving` is not suitable for that, because
+        what `minCases` has removed from it can depend on a patient's class.
+        """
+        if not size.is_cohort_whole and leaving.summaries.HasField("label_check"):
+            leaving.summaries.ClearField("label_check")  # it describes the training patients too
+        if not received.metrics and not received.summaries.histograms:
+            return
+        cases = max((each.cases for each in received.summaries.moments.values()), default=0)
+        record = self._folder / f"{hashlib.sha256(token.job.uid.encode()).hexdigest()[:32]}.{part}"
+        if not record.exists():
+            if size.patients:
+                write_file(record, json.dumps({"patients": size.patients, "missing": size.missing, "cases": cases}))
+            return
+        first = json.loads(record.read_text())
+        # The cohort does not record in which part a case is missing, so the number of scored cases decides.
+        may_differ = size.has_departures or size.missing != first["missing"]
+        if size.patients != first["patients"] or (may_differ and cases != first["cases"]):
+            _log.warning("the %s patients have changed, so their exact scores stay at the site", part)
+            leaving.ClearField("metrics")
+            leaving.ClearField("summaries")
+            leaving.metrics[WITHHELD].SetInParent()

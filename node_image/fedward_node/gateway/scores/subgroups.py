@@ -1,0 +1,204 @@
+"""Release exact test scores by subgroup, so that no sum or difference of them is of fewer patients than `minCases`.
+
+The gateway computes them from the trainer's single cases. `noisy_scores` does so for a job with `evaluation.noise`.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import Container, Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.scores.single_cases import Cases, Mask, Subgroup
+from fedward_protocol.classifier import scored_classes
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
+from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.scores.estimates.predictions import Floats, share_below
+from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
+from fedward_protocol.scores.region_metrics import of_regions
+from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+_ROUNDING = 1e-9
+
+_log = logging.getLogger(__name__)
+
+
+class ExactSubgroups:
+    """Adds noise-free scores by subgroup to the test results that a site sends to the hub.
+
+    They are left out if different ones were already sent for the same plan. If one patient's subgroup had been
+    corrected in between, the difference between the two versions would reveal that patient.
+    """
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "subgroups"
+
+    def add(self, leaving: pb.Evaluation, cases: pb.SingleCases, allowance: Allowance, plan: Plan) -> None:
+        """Compute the scores by subgroup from the scores of single `cases`, and add them to `leaving`.
+
+        `leaving` holds the site's test results that are about to be sent to the hub.
+
+        Raises:
+            RefusedError: BAD_METRICS.
+        """
+        found = tuple(_sums(Cases(cases), Summaries.read(leaving.summaries), allowance, plan))
+        if not found:
+            return
+        message = Summaries(subgroups=found).message()
+        digest = hashlib.sha256(message.SerializeToString(deterministic=True)).hexdigest()
+        record = self._folder / plan.digest().hex()
+        if not record.exists():
+            write_file(record, digest)
+        if record.read_text() == digest:
+            leaving.summaries.MergeFrom(message)
+        else:
+            _log.warning("dropped the subgroups of a test, because they differ from those that have left")
+
+
+def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> Iterator[SubgroupSums]:
+    """Yield the sums of scores for each subgroup that may be sent to the hub.
+
+    A score whose total for the whole site is withheld gets no subgroups, because they would add up to that total.
+    """
+    groups = list(cases.subgroups(allowance.subgroups))
+    scored = scored_classes(plan.data.targets or ())
+    for target in sorted({each.target for each in scored}):
+        names = [each.key for each in scored if each.target == target]
+        if all(totals.histograms.get(name, Histogram()) != Histogram() for name in names):
+            yield from _of_classes(cases, groups, names, allowance.min_cases)
+    task = plan.model.built_in_task
+    if task is not None and not scored and task.default_metric in totals.moments:
+        known = _sums_through_regions(cases, of_regions(task.default_metric, plan), totals.moments)
+        yield from _of_metric(cases, groups, task.default_metric, allowance.min_cases, known)
+
+
+def _sums_through_regions(cases: Cases, metrics: Sequence[str], leaving: Container[str]) -> list[Floats]:
+    """Return the weighted sums of case scores that the hub can derive from the site's totals for single regions.
+
+    Each is given as one weight for each case. `metrics` are the regions' metrics, and `leaving` those that are sent. A
+    case's overall score is the mean over the regions that it has. So the totals of some regions add up to a weighted
+    sum of overall scores, if their cases have no other region.
+    """
+    is_scored = {name: np.isfinite(cases.column(cases.message.metrics, name)) for name in metrics}
+    families: list[tuple[set[str], Floats]] = []
+    for name, own in is_scored.items():
+        related = [(names, counts) for names, counts in families if counts[own].any()]
+        families = [(names, counts) for names, counts in families if not counts[own].any()]
+        joined = {name}.union(*(names for names, _ in related))
+        families.append((joined, sum((counts for _, counts in related), own.astype(np.float64))))
+    return [counts for names, counts in families if counts.any() and all(name in leaving for name in names)]
+
+
+def _of_metric(
+    cases: Cases, groups: Sequence[Subgroup], name: str, min_cases: int, known: Sequence[Floats]
+) -> Iterator[SubgroupSums]:
+    scores = cases.column(cases.message.metrics, name)
+    for group in _releasable(cases, groups, [np.isfinite(scores)], min_cases, known):
+        members = group.members & np.isfinite(scores)
+        moments = summarise(scores[members].tolist(), cases.patients[members].tolist())
+        yield SubgroupSums(group.column, group.value, name, moments=moments)
+
+
+def _of_classes(
+    cases: Cases, groups: Sequence[Subgroup], names: Sequence[str], min_cases: int
+) -> Iterator[SubgroupSums]:
+    """Yield the results by subgroup for the classes `names` of one target, for the subgroups that may be sent.
+
+    A subgroup is sent for all these classes or for none, because the others would reveal a withheld class.
+    """
+    labels = {name: cases.column(cases.message.labels, name) for name in names}
+    totals = [own == label for own in labels.values() for label in (1, 0)]
+    releasable = _releasable(cases, groups, totals, min_cases)
+    for name in names:
+        ranks = cases.column(cases.message.ranks, name)
+        is_correct = cases.column(cases.message.decisions, name) == labels[name]
+        for group in releasable:
+            positive = group.members & (labels[name] == 1)
+            negative = group.members & (labels[name] == 0)
+            has_pairs = positive.any() and negative.any()
+            yield SubgroupSums(
+                group.column,
+                group.value,
+                name,
+                positive=_decisions(cases, positive, is_correct),
+                negative=_decisions(cases, negative, is_correct),
+                auc=float(share_below(ranks[positive], ranks[negative]).mean()) if has_pairs else None,
+            )
+
+
+def _decisions(cases: Cases, members: Mask, is_correct: Mask) -> Decisions:
+    return Decisions(len(np.unique(cases.patients[members])), int(members.sum()), int(is_correct[members].sum()))
+
+
+def _releasable(
+    cases: Cases, groups: Sequence[Subgroup], totals: Sequence[Mask], min_cases: int, known: Sequence[Floats] = ()
+) -> list[Subgroup]:
+    """Return the groups that may leave, skipping each that could isolate a few patients together with earlier ones.
+
+    Args:
+        cases: the test cases.
+        groups: the subgroups of all columns.
+        totals: the cases of each sum that leaves for the whole site, such as the positive ones.
+        min_cases: the fewest patients that a released number may describe.
+        known: each case's weight in further sums that the hub can compute.
+    """
+    one_case_each = []
+    for total in totals:
+        _, first = np.unique(cases.patients[total], return_index=True)
+        one_case_each.append(np.flatnonzero(total)[first])
+    sums = [np.ones(len(cases.patients)), *known]
+    taken = []
+    for group in groups:
+        if not any(group.members[patients].any() for patients in one_case_each):
+            continue
+        membership = np.column_stack([*sums, group.members])
+        if not any(_may_isolate(membership[patients], min_cases) for patients in one_case_each):
+            sums.append(group.members.astype(np.float64))
+            taken.append(group)
+    return taken
+
+
+def _may_isolate(membership: Floats, min_cases: int) -> bool:
+    """Return whether a linear combination of the sums that a site sends might describe fewer than `min_cases` patients.
+
+    The test tries to divide the patients into `min_cases` disjoint sets, such that the rows of `membership` in each set
+    span all its rows. A combination that cancels for every patient of one such set cancels for everyone, so any other
+    combination includes a patient from each set. With a single sum the test is exact. With several it may return True
+    needlessly, but never returns False wrongly.
+
+    Args:
+        membership: (patients, sums); a patient's weight in a sum.
+        min_cases: the fewest patients that a released number may describe.
+    """
+    if not len(membership):
+        return False
+    kinds, left = np.unique(membership, axis=0, return_counts=True)
+    rank = np.linalg.matrix_rank(kinds)
+    sets = 0
+    while is_small_group(max(sets, 1), min_cases):
+        # Common kinds come first, which saves the rare ones for the sets that need them.
+        available = np.argsort(-left, kind="stable")[: np.count_nonzero(left)]
+        chosen = available[_independent_rows(kinds[available])]
+        if len(chosen) < rank:
+            return True
+        left[chosen] -= 1
+        sets += 1
+    return False
+
+
+def _independent_rows(rows: Floats) -> list[int]:
+    """Return the positions of the rows that are no combination of earlier ones (Gram-Schmidt)."""
+    chosen = []
+    while len(remaining := np.flatnonzero(np.linalg.norm(rows, axis=1) > _ROUNDING)):
+        chosen.append(int(remaining[0]))
+        direction = rows[remaining[0]] / np.linalg.norm(rows[remaining[0]])
+        rows = rows - np.outer(rows @ direction, direction)
+    return chosen

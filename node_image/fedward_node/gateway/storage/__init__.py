@@ -1,0 +1,1 @@
+"""The cohorts and models that the gateway keeps, and their erasure."""

@@ -1,0 +1,288 @@
+"""Store each job's cohort: the pseudonymised cases that it uses at this site, with their patients and splits.
+
+A cohort outlives the trainer's pod and the job, and never leaves the site.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import hashlib
+import os
+from collections import Counter
+from collections.abc import AsyncIterable, Callable, Collection, Iterator
+from contextlib import suppress
+from dataclasses import asdict, replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from fedward_node.gateway.audit_log.audit import JobAudit
+from fedward_node.gateway.scores.departures import Departures, PartSize
+from fedward_node.gateway.scores.evaluations import Report
+from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part, PatientUse
+from fedward_protocol.datasets.erasure import Cause
+from fedward_protocol.files import write_file
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.stripped_copies import digests_of_copies
+from fedward_protocol.wire import federation_pb2 as pb
+
+
+class CohortStore:
+    """The files in which a gateway stores the jobs' cohorts, in the folder `cohorts` of its state.
+
+    Each job has a `.job.json` that describes the job. Once its cohort is fixed, a `.members.json` lists the cases.
+    """
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "cohorts"
+
+    def records(self) -> list[CohortRecord]:
+        """Return the cohort records of all jobs, the oldest first."""
+        found = [CohortRecord.model_validate_json(path.read_bytes()) for path in self._folder.glob("*.job.json")]
+        return sorted(found, key=lambda record: record.fixed_at)
+
+    def record(self, job: str) -> CohortRecord | None:
+        path = self._path(job, "job")
+        return CohortRecord.model_validate_json(path.read_bytes()) if path.exists() else None
+
+    def cohort(self, job: str) -> Cohort:
+        path = self._path(job, "members")
+        return Cohort.parse(path.read_bytes()) if path.exists() else Cohort()
+
+    def write_record(self, record: CohortRecord) -> None:
+        write_file(self._path(record.job.uid, "job"), record.model_dump_json(by_alias=True))
+
+    def write_cohort(self, job: str, cohort: Cohort) -> None:
+        write_file(self._path(job, "members"), cohort.to_json())
+
+    def change_cohort(self, job: str, change: Callable[[Cohort], Cohort]) -> None:
+        """Replace a job's stored cohort by `change(cohort)`.
+
+        A file lock is held meanwhile, because the erasure of a patient changes cohorts from another process.
+        """
+        with (self._folder / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self.write_cohort(job, change(self.cohort(job)))
+
+    def file_of(self, job: str) -> Path:
+        """Return the path of the file that lists the cases in a job's cohort."""
+        return self._path(job, "members")
+
+    def note_use(self, job: str) -> None:
+        """Record the current time as the last time that a job's trainer called the gateway."""
+        with suppress(FileNotFoundError):
+            os.utime(self._path(job, "job"))
+
+    def last_use(self, job: str) -> datetime:
+        """Return when the trainer of a job with a record last called the gateway."""
+        return datetime.fromtimestamp(self._path(job, "job").stat().st_mtime, UTC)
+
+    def patients_with(self, pseudonyms: Collection[str]) -> dict[str, set[str]]:
+        """Return, by job uid, the patients in the job's cohort whom these patient or case pseudonyms identify.
+
+        A pseudonym is looked up in the cohorts of all jobs on the same data set together.
+        """
+        records = self.records()
+        found: dict[str, set[str]] = {}
+        for dataset in {record.dataset for record in records}:
+            jobs = [record.job.uid for record in records if record.dataset == dataset]
+            owners = {(each.case, each.patient) for job in jobs for each in self.cohort(job).members}
+            patients = _patients_meant(pseudonyms, owners)
+            found |= {job: patients & {each.patient for each in self.cohort(job).members} for job in jobs}
+        return found
+
+    def uses(self, pseudonyms: Collection[str]) -> Iterator[PatientUse]:
+        """Yield each job and split in which a patient was used. A pseudonym may identify the patient or a case."""
+        by_job = self.patients_with(pseudonyms)
+        for record in self.records():
+            members = self.cohort(record.job.uid).members
+            patients = by_job.get(record.job.uid, set())
+            counts = Counter((each.part, each.has_left) for each in members if each.patient in patients)
+            for (part, has_left), cases in counts.items():
+                if part != "unused":
+                    yield PatientUse(record=record, part=part, cases=cases, has_left=has_left)
+
+    def _path(self, job: str, kind: str) -> Path:
+        # The uid comes from the hub, so it is not used as a file name.
+        return self._folder / f"{hashlib.sha256(job.encode()).hexdigest()[:32]}.{kind}.json"
+
+
+class Cohorts:
+    """Serves cohorts to trainers, and records each change in the audit log before it is stored."""
+
+    def __init__(self, state: Path, audit: JobAudit) -> None:
+        self._store = CohortStore(state)
+        self._models = state / "models"
+        self._audit = audit
+        self._writing = asyncio.Lock()
+        self._departures = Departures(state)
+        self._sizes: dict[str, dict[Part, PartSize]] = {}
+        self._announced: dict[str, int] = {}
+
+    async def read(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> Cohort:
+        """Return a job's cohort. If it has none yet, return the cases of the earlier jobs whose model it continues.
+
+        `initial` is the digest of the model that the job starts from. `ancestors` are the uids of the jobs that trained
+        that model, which also leads to earlier jobs if this site took no part in the last one.
+        """
+        async with self._writing:
+            return await asyncio.to_thread(self._read, token, initial, ancestors)
+
+    async def keep(self, token: JobToken, chunks: AsyncIterable[pb.Chunk]) -> None:
+        """Store the cohort that a trainer uploads in `chunks`, after recording any change in the audit log.
+
+        Raises:
+            RefusedError: the upload is too large, is not a cohort, or does not follow the job's fixed cohort.
+        """
+        cohort = await _receive(chunks)
+        async with self._writing:
+            before = await asyncio.to_thread(self._store.cohort, token.job.uid)
+            if before.members and not cohort.follows(before):
+                raise RefusedError(Reason.PLAN_MISMATCH, "the job's cohort is fixed; its patients can only leave")
+            cohort = await asyncio.to_thread(before.updated_by, cohort)
+            if cohort == before:
+                return
+            record = self._store.record(token.job.uid) or self._new_record(token, "")
+            await self._audit.write(
+                "cohort",
+                token,
+                digest=cohort.digest(),
+                patients={part: cohort.patients(part) for part in USED_PARTS},
+                cases={part: cohort.cases(part) for part in USED_PARTS},
+                left=cohort.patients_who_left(),
+                continues=list(record.continues),
+                **asdict(cohort.changes),
+            )
+            if departed := cohort.departed() - before.departed():
+                await self._audit.write("erased", token, cause=Cause.OPT_OUT, patients=len(departed))
+            if not before.members:
+                self._store.write_record(record.model_copy(update={"fixed_at": datetime.now(UTC)}))
+            await asyncio.to_thread(self._store.change_cohort, token.job.uid, lambda stored: stored.updated_by(cohort))
+            self._sizes[token.job.uid] = _sizes_of(cohort)
+
+    def patients(self, token: JobToken, part: Part) -> int:
+        """Return the number of patients in one split of a job's cohort; 0 if the job has no cohort."""
+        return self._size(token, part).patients
+
+    def announce(self, token: JobToken, validation_cases: int) -> None:
+        """Remember the number of validation cases that a trainer has reported when it connected."""
+        self._announced[token.job.uid] = validation_cases
+
+    def cap_counts(self, received: Report, token: JobToken, part: Part = "validation") -> None:
+        """Lower each metric's count in a trainer's message to at most the number of cases in the split `part`.
+
+        The message is changed in place, and the means keep their values. Without this, a program that counts labels or
+        voxels would pass the check of `minCases` with too few patients. A program may cut a validation case into
+        slices, so the number of cases that it reported when it connected is accepted too. Messages with statistics of
+        single cases stay as they are, because they count their own patients.
+        """
+        announced = self._announced_in(token, part)
+        most = max(self._size(token, part).cases, announced)
+        if not most or received.summaries.moments:
+            return
+        largest = max((mean.count for mean in received.metrics.values()), default=0)
+        # Capped alone, the slices of one patient would count as much as those of all.
+        shrinks_all = token.min_cases > 1 and not announced and largest > most
+        for mean in received.metrics.values():
+            count = max(1, mean.count * most // largest) if shrinks_all else most
+            if mean.count > count:
+                mean.sum *= count / mean.count
+                mean.count = count
+
+    def min_count(self, token: JobToken, part: Part = "validation", received: Report | None = None) -> int:
+        """Return the smallest count with which a score of the split `part` may leave the site.
+
+        This is the policy's `minCases`, converted into what the trainer counts: patients, cases or slices. `received`
+        is the trainer's message with scores. Its numbers of patients are trusted only up to the number in the cohort.
+        """
+        size = self._size(token, part)
+        if received is None or not (received.summaries.moments or received.summaries.histograms):
+            return size.count_for(token.min_cases, self._announced_in(token, part))
+        claimed = max((each.patients for each in received.summaries.moments.values()), default=0)
+        is_plausible = size.patients >= max(claimed, 1)
+        return token.min_cases if is_plausible else size.count_for(token.min_cases, claimed)
+
+    def hide_departures(self, received: Report, leaving: Report, token: JobToken, part: Part) -> None:
+        """Remove the exact scores from the outgoing message `leaving` if they could reveal a patient who has left.
+
+        That is so if the patients of the split `part` have changed since its first scores were sent to the hub.
+        `received` is the trainer's original message.
+        """
+        self._departures.hide(received, leaving, token, part, self._size(token, part))
+
+    def note_use(self, token: JobToken) -> None:
+        """Record that a job is still running. The retention period of its data begins only after its last use."""
+        self._store.note_use(token.job.uid)
+
+    def note_model(self, token: JobToken, model: pb.ModelRef) -> None:
+        """Remember the model that a job has delivered, from which a later job may start."""
+        if model.round > 0 and (record := self._store.record(token.job.uid)):
+            self._store.write_record(record.model_copy(update={"model": model.digest.hex()}))
+
+    def _announced_in(self, token: JobToken, part: Part) -> int:
+        return self._announced.get(token.job.uid, 0) if part == "validation" else 0
+
+    def _size(self, token: JobToken, part: Part) -> PartSize:
+        if token.job.uid not in self._sizes:
+            self._sizes[token.job.uid] = _sizes_of(self._store.cohort(token.job.uid))
+        return self._sizes[token.job.uid][part]
+
+    def _read(self, token: JobToken, initial: str, ancestors: Collection[str]) -> Cohort:
+        cohort = self._store.cohort(token.job.uid)
+        if cohort.members:
+            return cohort
+        record = self._new_record(token, initial, ancestors)
+        self._store.write_record(record)
+        earlier: list[Member] = []
+        key = ""
+        for other in self._store.records():
+            found = self._store.cohort(other.job.uid) if other.job.uid in record.continues else Cohort()
+            key = key or found.key
+            # In another data set the same name is another patient, but the same scan is not.
+            is_same_dataset = other.dataset == token.dataset
+            earlier += found.members if is_same_dataset else (replace(m, case="", patient="") for m in found.members)
+        return Cohort(key, earlier=tuple(earlier))
+
+    def _new_record(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> CohortRecord:
+        # Also by name: a site that was lost before the end of a job does not know its model.
+        name = (token.job.namespace, token.initial_job)
+        copies = digests_of_copies(self._models) if initial else {}
+        digests = {initial, *(original for original, copy in copies.items() if copy == initial)}
+        parents = [
+            each
+            for each in self._store.records()
+            if each.model in digests or each.job.uid in ancestors or (each.job.namespace, each.job.name) == name
+        ]
+        continues = {uid for each in parents for uid in (each.job.uid, *each.continues)} - {token.job.uid}
+        return CohortRecord(
+            job=token.job, dataset=token.dataset, fixed_at=datetime.now(UTC), continues=tuple(sorted(continues))
+        )
+
+
+def _patients_meant(pseudonyms: Collection[str], owners: Collection[tuple[str, str]]) -> set[str]:
+    """Return the patients whom the pseudonyms identify; `owners` are (case, patient) pairs.
+
+    A patient's name takes precedence over a case's, because case 17 need not belong to patient 17.
+    """
+    with_own_names = {patient for case, patient in owners if case != patient}
+    meant = with_own_names.intersection(pseudonyms) or {patient for case, patient in owners if case in pseudonyms}
+    # A job that did not know the patients has taken each of their cases for one.
+    return meant | ({case for case, patient in owners if patient in meant} - with_own_names)
+
+
+def _sizes_of(cohort: Cohort) -> dict[Part, PartSize]:
+    return {part: PartSize.of(cohort, part) for part in USED_PARTS}
+
+
+async def _receive(chunks: AsyncIterable[pb.Chunk]) -> Cohort:
+    text = bytearray()
+    async for chunk in chunks:
+        text += chunk.data
+        if len(text) > MOST_NBYTES:
+            raise RefusedError(Reason.TOO_LARGE, f"a cohort takes {MOST_NBYTES} bytes at most; offer fewer cases")
+    try:
+        cohort = await asyncio.to_thread(Cohort.parse, bytes(text))
+    except ValueError as error:
+        raise RefusedError(Reason.MALFORMED, "a cohort holds only pseudonyms and counts") from error
+    return replace(cohort, earlier=())

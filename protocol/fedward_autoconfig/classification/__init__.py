@@ -1,0 +1,1 @@
+"""The rules of the classification task; `rules.py` has their order."""

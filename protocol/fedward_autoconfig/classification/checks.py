@@ -1,0 +1,97 @@
+"""Check the settings of a classification job, and copy those that it needs from the job behind `model.initial`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
+from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError, inherit_field, outputs
+from fedward_autoconfig.spec.settings import Settings
+from fedward_protocol import classifier
+from fedward_protocol.advice import Advice
+from fedward_protocol.classifier import FIRST_STEP
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Plan
+
+
+def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
+    """Yield the path of each invalid or contradictory field of a classification job, with cause and remedy."""
+    yield from classifier.conflicts(job.model, job.data, job.training)
+    if job.training.penalties and isinstance(job.aggregation, FedAvgM | FedAdam | FedYogi):
+        yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
+    if job.training.penalties and 0 < job.rounds < FIRST_STEP:
+        yield "rounds.count", f"a linear head takes its first step in round {FIRST_STEP}; give 20 for each penalty"
+    patient_rounds = (job.patience or FIRST_STEP) * job.evaluation.every
+    if job.training.penalties and job.rounds and patient_rounds < FIRST_STEP:
+        yield "rounds.patience", f"it would run out before a linear head's first step in round {FIRST_STEP}; raise it"
+    if job.evaluation.metric not in ("", *classifier.METRICS):
+        yield "evaluation.metric", f"a classifier reports {', '.join(classifier.METRICS)}; choose one of them"
+
+
+def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
+    """Copy the linear head's settings and the decision thresholds from `model.initial` to a job that only evaluates.
+
+    Every task has such a function, which returns whether the job segments the same regions as the earlier model. A
+    classifier has no regions, so this one always returns False.
+    """
+    _inherit_head(draft, earlier.plan)
+    _check_head(draft, earlier.plan)
+    if draft.only_evaluates and draft.can_use(Capability.THRESHOLD):
+        _inherit_thresholds(draft, earlier)
+    return False
+
+
+def _inherit_head(draft: Draft, earlier: Plan) -> None:
+    """Copy the earlier plan's penalties and differential privacy to a job that only evaluates.
+
+    The job then builds the same linear head. That matters because a private head scales its features differently.
+    """
+    if not draft.only_evaluates or draft.is_private or draft.get("training.penalties"):
+        return
+    inherit_field(draft, "training.penalties", earlier.training.penalties)
+    if private := earlier.training.differential_privacy:
+        # Shared noise needs several sites, and nothing is trained.
+        inherit_field(draft, "training.differentialPrivacy", private.model_copy(update={"shared_noise": None}))
+
+
+def _check_head(draft: Draft, earlier: Plan) -> None:
+    """Refuse a job that turns differential privacy on or off for the linear head in `model.initial`.
+
+    A head with differential privacy scales its features differently from one without.
+    """
+    was_private = earlier.training.differential_privacy is not None
+    if not classifier.architecture_of(earlier.model).is_frozen or draft.is_private == was_private:
+        return
+    then, now, remedy = ("with", "without", "set") if was_private else ("without", "with", "remove")
+    raise UnfitModelError(
+        f"is a linear head that was fitted {then} differential privacy, and a job {now} it scales the features "
+        f"differently; remove model.initial to fit a new head, or {remedy} training.differentialPrivacy"
+    )
+
+
+def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
+    """Copy the earlier model's threshold to each target that has none."""
+    for position, target in enumerate(draft.get("data.targets")):
+        threshold = earlier.threshold_of(position)
+        if target.get("threshold") is None and threshold is not None:
+            target["threshold"] = threshold
+            draft.record(f"data.targets[{position}].threshold", threshold, REASON)
+
+
+def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> Iterator[str]:
+    """Yield a warning for each target of an evaluation-only job whose threshold may differ from the earlier model's."""
+    if plan.rounds.count or outputs(plan.data.targets or ()) != outputs(earlier.plan.data.targets or ()):
+        return
+    remedy = "give it in data.targets"
+    for position, target in enumerate(plan.data.targets or ()):
+        theirs = earlier.threshold_of(position)
+        subject = f"the threshold of {target.name}"
+        if target.threshold is not None and theirs not in (None, target.threshold):
+            yield f"{subject} is {target.threshold:.3g}, but model.initial has {theirs:.3g}"
+        elif target.threshold is None and theirs is not None:
+            obstacle = capabilities.obstacle_to(Capability.THRESHOLD)
+            statement = f"{subject} is chosen again, although model.initial has {theirs:.3g}"
+            yield f"{statement}, because {obstacle}" if obstacle else Advice(statement, remedy)
+        elif target.threshold is None and len(target.classes or ()) == 2:
+            yield Advice(f"{subject} is chosen again, because none is recorded for model.initial", remedy)

@@ -1,0 +1,304 @@
+"""Choose the settings of an automatic classification job: its channels and input size, network and training."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from pydantic import ValidationError
+
+from fedward_autoconfig.classification.targets import choose_classes
+from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.spec.draft import ConfigurationError, Draft
+from fedward_autoconfig.training.methods import complete_batch_norms
+from fedward_autoconfig.training.momentum import MOMENTUM_REASON, server_momentum
+from fedward_autoconfig.training.prediction_checks import choose_prediction_checks
+from fedward_autoconfig.training.private_sums import choose_secure_sum, signal_to_noise
+from fedward_autoconfig.training.score_noise import choose_score_noise
+from fedward_protocol.classifier import (
+    COLOURS,
+    FIRST_STEP,
+    MOBILENET_FOR_VOLUMES,
+    MOBILENET_WITH_PRIVACY,
+    ONLY_PICTURES,
+    Architecture,
+    case_features,
+)
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.plan import Data, DifferentialPrivacy, Training
+from fedward_protocol.plan.model import DINOV2, MOBILENET
+from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
+from fedward_protocol.profiles import PROFILES
+from fedward_protocol.tasks import CLASSIFICATION
+
+_SIDE = 224
+_MOST_SLICES = {"quick": 24, "full": 48}
+_SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
+_EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
+_SECONDS_PER_PICTURE = 0.5
+"""The time that one picture takes on a slow CPU core. It sets the deadline of a round."""
+
+_PENALTIES = 7
+_STRONGEST_PENALTY = 3000
+"""The strongest L2 penalty of a linear head is this number divided by the number of training cases.
+
+The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3.
+"""
+_ROUNDS_PER_PENALTY = 20
+
+_FEWEST_PRIVATE_ROUNDS = 40
+_MOST_PRIVATE_ROUNDS = 200
+_LARGEST_RATE = 16
+"""The largest learning rate of a private head whose inputs have length 1. Larger steps would oscillate."""
+_PRIVATE_CLIP = 0.4
+"""The clipping norm as a share of the length of a case's input. Only the gradients of misclassified cases exceed it."""
+_PRIVATE_DISTANCE = 0.8
+"""How far the weights of a differentially private head move over all rounds, per unit of signal-to-noise ratio."""
+
+_TRAINED_BLOCKS = 4
+_EPOCHS = 20
+_FEWEST_STEPS = 10
+"""The fewest steps of the largest site in a round, because the optimiser starts each round without history."""
+_MEGABYTES_PER_PICTURE = 12
+"""The memory that one picture takes in each block that trains, in single precision."""
+_AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
+
+_MOBILENET_SIDES = {"quick": 128, "full": _SIDE}
+_MOBILENET_ROUNDS = {"quick": 15, "full": 30}
+_MOBILENET_RATE = 2e-3
+_FEWEST_MOBILENET_STEPS = 5
+_MOBILENET_MEGABYTES = 60
+"""The memory that a picture of 224 × 224 pixels takes in training, in single precision."""
+
+
+def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib: float) -> None:
+    """Fill in the channels, network and training settings that a classification job leaves out.
+
+    Raises:
+        ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
+    """
+    choose_classes(draft, pool)
+    channels = _choose_channels(draft, pool)
+    samples = draft.training_samples(pool.sites.values())
+    if draft.get("model.network.name") == MOBILENET:
+        _configure_mobilenet(draft, pool, samples, memory_gib)
+    else:
+        _configure_dinov2(draft, pool, samples, channels, memory_gib)
+
+
+def _configure_mobilenet(draft: Draft, pool: CombinedStatistics, samples: list[int], memory_gib: float) -> None:
+    if draft.is_private:
+        raise ConfigurationError(MOBILENET_WITH_PRIVACY)
+    if pool.dimensions == 3:
+        raise ConfigurationError(MOBILENET_FOR_VOLUMES)
+    draft.choose("model.network.pretrained", MOBILENET_V3.name, MOBILENET_V3.credit())
+    side = _MOBILENET_SIDES[draft.effort]
+    patch = draft.choose("training.patch", [side, side], f"each picture is resized, for the effort {draft.effort}")
+    pictures = patch[0] * patch[-1] / _SIDE**2
+    size = _choose_batch_size(draft, pictures * _MOBILENET_MEGABYTES, memory_gib)
+    steps = _choose_round_length(draft, samples, size, _FEWEST_MOBILENET_STEPS)
+    reason = "enough for a pretrained network, and for momentum at the server to settle"
+    rounds = draft.choose("rounds.count", _MOBILENET_ROUNDS[draft.effort], reason)
+
+    if not draft.has_noise:
+        draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
+    rate = _MOBILENET_RATE / 5 if draft.get("model.initial") else _MOBILENET_RATE
+    _choose_optimizer(draft, rate, decay=0.01)
+    if momentum := server_momentum(draft, samples, steps, rounds):
+        draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, MOMENTUM_REASON)
+    _choose_augmentation(draft, _AUGMENTATION | {"probability": 0.8})
+    choose_score_noise(draft, CLASSIFICATION, max(samples))
+    choose_prediction_checks(draft)
+    choose_secure_sum(draft, samples)
+    _choose_deadline(draft, pool, pictures)
+
+
+def _configure_dinov2(
+    draft: Draft, pool: CombinedStatistics, samples: list[int], channels: int, memory_gib: float
+) -> None:
+    architecture = _choose_network(draft, pool)
+    complete_batch_norms(draft)
+    pictures = _choose_size(draft, pool, architecture) * math.ceil(channels / COLOURS)
+    if draft.is_private:
+        _choose_private_head(draft, samples)
+    elif architecture.is_frozen:
+        _choose_exact_head(draft, samples)
+    else:
+        _choose_fine_tuning(draft, architecture, samples, pictures, memory_gib)
+    choose_score_noise(draft, CLASSIFICATION, max(samples))
+    choose_prediction_checks(draft)
+    if not architecture.is_frozen:
+        _choose_trained_tensors(draft, architecture)
+    choose_secure_sum(draft, samples)
+    _choose_deadline(draft, pool, pictures)
+
+
+def _choose_deadline(draft: Draft, pool: CombinedStatistics, pictures: float) -> None:
+    hours = min(math.ceil(5 * pool.cases * pictures * _SECONDS_PER_PICTURE / 3600), 9999)
+    draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
+
+
+def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
+    """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
+    kinds = [[channel_name(each.name) for each in site.channels] for site in pool.sites.values()]
+    if all(kind in PICTURES for kind in kinds):
+        is_colour = all(kind == RGB for kind in kinds)
+        reason = "all sites have colour pictures" if is_colour else "grey pictures; colour would only show the site"
+        wanted = [channel_name(name) for name in draft.choose("data.modalities", RGB if is_colour else GREY, reason)]
+    else:
+        wanted = choose_modalities(draft, pool)
+    methods = [_normalization(name, pool) for name in wanted]
+    reason = "; ".join(dict.fromkeys(reason for _, reason in methods))
+    draft.choose("training.normalization", [method for method, _ in methods], reason)
+    return len(wanted)
+
+
+def _normalization(name: str, pool: CombinedStatistics) -> tuple[dict[str, Any], str]:
+    found = [each for site in pool.sites.values() for each in site.channels if channel_name(each.name) == name]
+    if found and all(each.hounsfield for each in found):
+        return _SOFT_TISSUE, "CT is shown in a window for soft tissue"
+    if found and pool.dimensions == 2 and all(each.lower >= 0 and 32 <= each.upper <= 255 for each in found):
+        return _EIGHT_BITS, "pictures of 8 bits are shown as they are"
+    if pool.dimensions == 3 and pool.is_masked:
+        return {"method": "nonzero"}, "without a unit, each scan is scaled by itself, without its empty background"
+    return {"method": "zscore"}, "without a unit, each scan is scaled by itself"
+
+
+def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
+    draft.choose("model.network.name", DINOV2, "its features suit many kinds of images without further training")
+    draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
+    if draft.is_private:
+        blocks, reason = 0, "noise on millions of parameters would erase the pretraining, so only a linear head trains"
+    elif draft.is_quick or draft.get("training.penalties"):
+        blocks, reason = 0, "the backbone stays frozen, so each case passes it once and only a linear head travels"
+    else:
+        blocks, reason = _TRAINED_BLOCKS, "the last blocks adapt to the images; the others stay as they are"
+    draft.choose("model.network.args.trained_blocks", blocks, reason)
+    if pool.dimensions == 3:
+        coarsest = max(range(3), key=lambda axis: (pool.spacing[axis], axis))
+        axis = coarsest if pool.spacing[coarsest] > 1.5 * pool.spacing[2] else 2
+        draft.choose("model.network.args.slice_axis", axis, "the plane in which the scans are finest, or else axial")
+    try:
+        return Architecture.model_validate(draft.get("model.network.args"))
+    except ValidationError as error:
+        first = error.errors()[0]
+        raise ConfigurationError(f"model.network.args.{first['loc'][0]}: {first['msg']}") from error
+
+
+def _choose_size(draft: Draft, pool: CombinedStatistics, architecture: Architecture) -> float:
+    """Choose `training.patch`, and return how many pictures of 224 × 224 pixels one channel of a case amounts to."""
+    size = [_SIDE, _SIDE]
+    reason = "each picture is resized to the size that the backbone was trained on"
+    if pool.dimensions == 3:
+        size.append(_MOST_SLICES[draft.effort])
+        reason = f"up to {size[2]} evenly spaced slices, each in the size that the backbone was trained on"
+        reason += f"; {ONLY_PICTURES}"
+    patch = draft.choose("training.patch", size, reason)
+    if len(patch) != pool.dimensions:
+        kind = "2D images, which need two" if pool.dimensions == 2 else "volumes, which need three"
+        raise ConfigurationError(f"the sites have {kind} numbers in training.patch; change it")
+    slices = min(patch[2], pool.shape(pool.spacing)[architecture.slice_axis]) if pool.dimensions == 3 else 1
+    return slices * patch[0] * patch[1] / _SIDE**2
+
+
+def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
+    given_rounds = draft.get("rounds.count")
+    count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
+    strongest = round(2 * math.log10(_STRONGEST_PENALTY / sum(samples))) - (_PENALTIES - count) // 2
+    penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
+    reason = f"from strong to weak for about {sum(samples):,} training cases; the validation patients decide"
+    penalties = draft.choose("training.penalties", penalties, reason)
+    reason = f"{_ROUNDS_PER_PENALTY} for each penalty reach the fit on pooled data; each sends one gradient"
+    rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
+    rounds_per_penalty = max(1, rounds // len(penalties))
+    every = draft.choose("evaluation.every", rounds_per_penalty, "once for each penalty, when its fit is done")
+    if draft.get("evaluation.noise") is None:  # the log loss is unbounded, so it cannot leave with noise
+        reason = "it chooses the penalty more reliably than the AUC of few patients"
+        draft.choose("evaluation.metric", "log_loss", reason)
+    patient_rounds = max(2 * rounds_per_penalty, FIRST_STEP)
+    patience = max(2, math.ceil(patient_rounds / every))
+    draft.choose("rounds.patience", patience, "weaker penalties are not tried once two in a row were no better")
+
+
+def _choose_private_head(draft: Draft, samples: list[int]) -> None:
+    """Choose the rounds, clipping norm and learning rate for training a linear head with differential privacy.
+
+    `samples` has the number of patients at each site. The choices depend only on numbers that are not secret: the
+    privacy budget, the numbers of patients, and the size of the head.
+    """
+    private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
+    patients = sum(samples)
+
+    rounds = _FEWEST_PRIVATE_ROUNDS
+    distance = _PRIVATE_DISTANCE * signal_to_noise(draft, samples, rounds)
+    if private.target_epsilon:  # with a fixed noise, more rounds would raise ε
+        rounds = min(max(rounds, 20 * round(distance / _PRIVATE_CLIP / _LARGEST_RATE / 20)), _MOST_PRIVATE_ROUNDS)
+    rounds = draft.choose("rounds.count", rounds, "each is one noisy step on all patients; more would add little")
+
+    length = math.sqrt(
+        case_features(Data.model_validate(draft.get("data")), Training(patch=draft.get("training.patch")))
+    )
+    reason = "only the gradients of patients whom the model still gets wrong are clipped"
+    bound = draft.choose("training.differentialPrivacy.maxGradNorm", round(_PRIVATE_CLIP * length, 1), reason)
+    rate = min(distance / max(1, rounds) / bound / length, _LARGEST_RATE / length**2)
+    reason = f"the head moves as far as the noise on about {patients:,} patients allows"
+    draft.choose("training.optimizer.name", "SGD", "a step must be linear in the noisy sum")
+    draft.choose("training.optimizer.lr", float(f"{rate:.2g}"), reason)
+    draft.choose("evaluation.every", max(1, rounds), "the noise decides the length of training, not the validation")
+
+
+def _choose_trained_tensors(draft: Draft, architecture: Architecture) -> None:
+    blocks = range(architecture.depth - architecture.trained_blocks, architecture.depth)
+    trainable = [f"backbone.vit.blocks.{number}.*" for number in blocks] + ["backbone.vit.norm.*", "head.*"]
+    trainable += ["attention.*"] if len(draft.get("training.patch")) == 3 else []
+    trainable += PROFILES if draft.get("training.predictionChecks") else ()
+    draft.choose("model.trainable", trainable, "only these tensors travel after the first model")
+
+
+def _choose_fine_tuning(
+    draft: Draft, architecture: Architecture, samples: list[int], pictures: float, memory_gib: float
+) -> None:
+    size = _choose_batch_size(draft, pictures * _MEGABYTES_PER_PICTURE * (architecture.trained_blocks + 1), memory_gib)
+    _choose_round_length(draft, samples, size, _FEWEST_STEPS)
+    reason = f"about {_EPOCHS} passes over the cases, which a pretrained network needs at most"
+    draft.choose("rounds.count", max(10, _EPOCHS // (draft.get("training.localEpochs") or 1)), reason)
+
+    _choose_optimizer(draft, 5e-5, decay=0.05)
+    draft.choose("training.warmupSteps", 3, "the optimiser starts each round without history")
+    if draft.get("training.amp") is not False:
+        draft.choose("training.cpuAmp", True, "faster on a CPU that has bfloat16 instructions")
+    _choose_augmentation(draft, _AUGMENTATION)
+
+
+def _choose_batch_size(draft: Draft, megabytes_per_case: float, memory_gib: float) -> int:
+    fitting = int((memory_gib - 0.5) * 1024 / megabytes_per_case)
+    if fitting < 1 and draft.get("training.batchSize") is None:
+        raise ConfigurationError("no case fits the memory; raise model.auto.memory, or lower training.patch")
+    wanted = 16 if len(draft.get("training.patch")) == 2 else 4
+    reason = f"up to {wanted} cases, as far as they fit the memory"
+    return draft.choose("training.batchSize", min(wanted, fitting), reason)
+
+
+def _choose_round_length(draft: Draft, samples: list[int], batch_size: int, fewest_steps: int) -> list[int]:
+    """Choose `training.localEpochs` unless the job sets a round's length, and return each site's steps in a round."""
+    if given := draft.get("training.localSteps"):
+        return [given] * len(samples)
+    epoch_steps = [math.ceil(count / batch_size) for count in samples]
+    reason = "each site works in proportion to its cases, and the models are averaged often"
+    epochs = draft.choose("training.localEpochs", min(math.ceil(fewest_steps / max(epoch_steps)), 4), reason)
+    return [epochs * steps for steps in epoch_steps]
+
+
+def _choose_optimizer(draft: Draft, rate: float, decay: float) -> None:
+    name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
+    draft.choose("training.optimizer.lr", 1e-3 if name == "SGD" else rate, "small steps preserve the pretraining")
+    draft.choose("training.optimizer.weightDecay", decay if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
+    draft.choose("training.optimizer.schedule", "cosine", "small last steps let the sites' models converge")
+
+
+def _choose_augmentation(draft: Draft, settings: dict[str, float]) -> None:
+    reason = "fine-tuning overfits without varied pictures; none is mirrored, as a class can mean left or right"
+    draft.choose("training.augmentation", settings, reason)
+    for field, value in settings.items():  # completes an augmentation of which the user set a part
+        draft.choose(f"training.augmentation.{field}", value, reason)

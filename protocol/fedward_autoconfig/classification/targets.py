@@ -1,0 +1,94 @@
+"""Choose the classes of each target, and which of two is the positive one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_names
+from fedward_protocol.datasets.classes import MOST_CLASSES, class_name
+
+_NEGATIVE = re.compile(
+    r"(no|non|not|none|without|false|n|neg|negative|absent|normal|healthy|control|benign|low|wild ?type|wt)( .*)?"
+    r"|nein|non\w+|un\w+ed|.* (negative|absent|free)|.*-"
+)
+_POSITIVE = re.compile(r"(yes|true|y|pos|positive|present|abnormal|malignant|cancer|tumou?r|high)( .*)?|.*\+")
+"""Matches lower-case class names that suggest the positive one of two classes, such as "yes" or "malignant"."""
+
+
+def choose_classes(draft: Draft, pool: CombinedStatistics) -> None:
+    """Complete `data.targets` with the classes of all sites, where the job lists none."""
+    targets = draft.get("data.targets")
+    if not targets:
+        raise ConfigurationError("classification needs the column to predict; name it with --target or data.targets")
+    reasons = []
+    for target in targets:
+        if target.get("classes") is None:
+            target["classes"] = classes = _ordered(_classes_at_sites(target["name"], draft, pool))
+            positive = f", of which {classes[1]} is positive" if len(classes) == 2 else ""
+            reasons.append(f"{target['name']}: the classes of all sites{positive}")
+    if reasons:
+        draft.record("data.targets", targets, "; ".join(reasons))
+
+
+def names_show_positive(first: str, second: str) -> bool:
+    """Return whether the names of two classes show which is the positive one.
+
+    They do if one is worded more positively ("tumour" and "normal"), or if they differ only in a number ("grade 1" and
+    "grade 2").
+    """
+    scales = {re.sub(r"-?\d+(\.\d+)?", "", class_name(name)) for name in (first, second)}
+    return len(scales) == 1 or _positivity(first, second) != _positivity(second, first)
+
+
+def _classes_at_sites(name: str, draft: Draft, pool: CombinedStatistics) -> list[str]:
+    """Return the classes of the target `name` at all sites, each in the spelling of the largest site that has it."""
+    found: dict[str, str] = {}
+    for site, statistics in pool.sites.items():
+        target = statistics.target(name)
+        if target is None:
+            shared = show_names(each.name for each in statistics.targets)
+            obstacle = draft.capabilities.obstacle_to(Capability.TARGET_STATISTICS)
+            older = f". Targets may be missing because {obstacle}" if obstacle and obstacle.is_certain else ""
+            raise ConfigurationError(
+                f'the statistics of {site} have no target {name} (they have: {shared}); list it under "targets" in '
+                f"dataset.json there, or give its classes in data.targets{older}"
+            )
+        for each in target.classes:
+            found.setdefault(class_name(each.name), each.name)
+    if len(found) < 2:
+        raise ConfigurationError(
+            f"{name} needs two classes with several patients each, and the sites have: {show_names(found.values())}; "
+            "choose another column, or give its classes in data.targets"
+        )
+    if len(found) > MOST_CLASSES:
+        raise ConfigurationError(f"{name} has {len(found)} classes, and a target takes {MOST_CLASSES}; merge some")
+    return list(found.values())
+
+
+def _ordered(classes: Iterable[str]) -> list[str]:
+    """Sort classes by name, and numbers by value. Of two classes, one with a name such as "malignant" comes second."""
+    ordered = sorted(classes, key=_natural_order)
+    if len(ordered) != 2:
+        return ordered
+    first, second = ordered
+    return [second, first] if _positivity(first, second) > _positivity(second, first) else ordered
+
+
+def _natural_order(name: str) -> tuple[float, str]:
+    key = class_name(name)
+    number = float(key) if re.fullmatch(r"-?\d+(\.\d+)?", key) else float("inf")
+    return number, re.sub(r"\d+", lambda digits: digits[0].zfill(8), key)
+
+
+def _positivity(name: str, other: str) -> int:
+    """Return a score that is positive for a class name such as "malignant", and negative for one such as "normal".
+
+    `other` is the name of the opposite class, so that "nofracture" is recognised as the negation of "fracture".
+    """
+    key = class_name(name)
+    denied = re.fullmatch(r"no(.+)", key)  # notumor, but not nodule
+    is_denial = denied is not None and (denied[1] == class_name(other) or bool(_POSITIVE.fullmatch(denied[1])))
+    return bool(_POSITIVE.fullmatch(key)) - 2 * bool(is_denial or _NEGATIVE.fullmatch(key))

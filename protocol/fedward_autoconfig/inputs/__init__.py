@@ -1,0 +1,1 @@
+"""The sites' combined statistics, and the input channels that follow from them."""

@@ -1,0 +1,1 @@
+"""The rules of the segmentation task; `rules.py` has their order."""

@@ -1,0 +1,84 @@
+"""Choose how training crops are drawn and changed."""
+
+from __future__ import annotations
+
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.segmentation.geometry import Geometry
+from fedward_autoconfig.segmentation.sides import sided_axes
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import ConfigurationError, Draft
+
+_AXES = {2: ("horizontal", "vertical"), 3: ("left-right", "front-back", "foot-head")}
+_QUICK = {"probability": 0.2, "rotation": 0.0, "scaling": 0.0, "gamma": 0.0, "noise": 0.0, "intensity": 0.1}
+_SLICES = {"probability": 0.7, "rotation": 20.0, "scaling": 0.25, "translation": 0.1, "gamma": 0.3, "intensity": 0.2}
+_PARTS = {"probability": 0.3, "rotation": 15.0, "scaling": 0.15, "gamma": 0.3, "noise": 0.0, "intensity": 0.1}
+_FULL = {"probability": 0.2, "rotation": 30.0, "scaling": 0.3, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
+_OTHER_SCANNERS = {"noise": 0.1, "blur": 1.0}
+"""The noise and blur that a long training adds to its augmentation, as nnU-Net does."""
+
+
+def _trains_on_parts(draft: Draft, geometry: Geometry | None) -> bool:
+    """Return whether a quick job without differential privacy trains a 3D network on crops of under half a scan."""
+    if geometry is None or not draft.is_quick or draft.is_private or draft.has_slice_network:
+        return False
+    return len(geometry.patch) == 3 and geometry.shows_a_part
+
+
+def choose_mirror(draft: Draft, pool: CombinedStatistics, geometry: Geometry | None = None) -> None:
+    """Choose the axes along which training flips crops, avoiding any that would swap labels such as left and right."""
+    axes = range(pool.dimensions)
+    names = {label.name for site in pool.sites.values() for label in site.labels}
+    sided = set(sided_axes(names.union(draft.get("data.regions") or ())))
+    if sided and pool.dimensions == 2:
+        sided = set(axes)  # a 2D image does not record how the body lies in it
+    sided.update(axis for site in pool.sites.values() for axis in site.sided_axes if axis in axes)
+    if draft.is_private and len(draft.get("data.regions") or ()) > 1:
+        sided = set(axes)  # only the masks could show that two labels are no pair
+
+    mirror = [axis for axis in axes if axis not in sided]
+    reason = "no label belongs to one side of the body"
+    gains_from_mirroring = draft.has_slice_network or _trains_on_parts(draft, geometry)
+    if draft.is_quick and gains_from_mirroring and 0 in sided:
+        mirror = []
+        reason = f"{_AXES[pool.dimensions][0]} mirroring could swap labels that belong to one side"
+    elif draft.is_quick and gains_from_mirroring:
+        mirror = [0]
+        reason = "mirroring this axis swaps no labels; a short training gains from the fixed orientation of the others"
+    elif draft.is_quick:
+        mirror = []
+        reason = "a short training gains more from the fixed orientation of the body than from mirrored copies"
+    elif sided:
+        directions = " and ".join(_AXES[pool.dimensions][axis] for axis in sorted(sided))
+        reason = f"{directions} mirroring could swap labels that belong to one side"
+    if not set(draft.choose("training.mirror", mirror, reason)) <= set(axes):
+        raise ConfigurationError("training.mirror names axis 2, which 2D images do not have; use 0 and 1")
+
+
+def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
+    """Choose `training.augmentation` and `training.foregroundFraction`."""
+    if draft.has_slice_network and not draft.is_private:
+        settings = _SLICES
+        reason = "a pretrained encoder soon overfits slices whose geometry and intensities do not vary"
+    elif _trains_on_parts(draft, geometry):
+        settings = _PARTS
+        reason = "a crop shows a part of a scan, so the network must recognise a region in any position and contrast"
+    elif draft.is_quick or draft.is_private:
+        settings = _QUICK
+        reason = "a short training hardly overfits, so only contrast and brightness vary"
+    else:
+        settings = _FULL
+        reason = "a long training overfits without varied geometry and intensities"
+    if not (draft.is_quick or draft.is_private) and draft.can_use(Capability.BLUR):
+        settings = settings | _OTHER_SCANNERS
+    draft.choose("training.augmentation", settings, reason)
+    for name, value in settings.items():  # completes an augmentation of which the user set a part
+        draft.choose(f"training.augmentation.{name}", value, reason)
+
+    if _trains_on_parts(draft, geometry):
+        reason = "most crops lie anywhere, so that the network learns to leave healthy tissue unmarked"
+        draft.choose("training.foregroundFraction", 0.33, reason)
+    elif draft.is_quick and geometry.shows_a_part:
+        reason = "a crop shows a part of a scan, and a short training must meet small regions often"
+        draft.choose("training.foregroundFraction", 0.5, reason)
+    else:
+        draft.choose("training.foregroundFraction", 0.33, "a third of the crops is sure to show a region")

@@ -1,0 +1,234 @@
+"""The job's network as a `Topology`: a DynUNet fitted to the patch, or the network that the user chose."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fedward_autoconfig.segmentation.topology import Size, Topology, plan_kernels, plan_strides
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
+from fedward_protocol.plan import Network
+from fedward_protocol.plan.deep_supervision import HEADS, MOST_STAGES
+from fedward_protocol.plan.model import SLICE_NETWORKS
+
+FULL_FILTERS = 32
+"""The number of filters in a DynUNet's first stage at full effort."""
+_FEWEST_STAGES = 3
+"""The fewest stages that MONAI's DynUNet accepts."""
+_OVERHEADS = {
+    "AttentionUnet": 1.5,
+    "BasicUNet": 1.0,
+    "HighResNet": 10.0,
+    "SegResNet": 2.5,
+    "SegResNetDS": 1.5,
+    "SwinUNETR": 4.0,
+    "UNet": 1.0,
+    "UNETR": 4.0,
+    "VNet": 3.0,
+}
+"""Rough cost of MONAI's other networks against a DynUNet with the same filters.
+
+CUDA's autocast runs the group normalisation and the upsampling of a SegResNet in single precision.
+"""
+
+
+def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: bool = True) -> Topology:
+    """Return the stages of the job's network for a patch size.
+
+    With `exact`, the patch will not be rounded afterwards, so no stage halves an axis of odd length.
+
+    Raises:
+        ConfigurationError: the given network is unknown, or its arguments are malformed.
+    """
+    name = _name(draft)
+    args = draft.get("model.network.args") or {}
+    if args.get("spatial_dims", len(patch)) != len(patch):
+        raise ConfigurationError(f"the data are {len(patch)}D; remove model.network.args.spatial_dims")
+    if name == "DynUNet":
+        return dynunet(draft, args, patch, spacing, exact=exact)
+    if name not in _OVERHEADS:
+        known = ", ".join(["DynUNet", *SLICE_NETWORKS, *_OVERHEADS])
+        raise ConfigurationError(f"model.network.name is {name!r}; use {known}")
+    filters = _filters(name, args)
+    halvings = [(2,) * len(patch)] * (len(filters) - 1)
+    if name in ("UNet", "AttentionUnet"):
+        halvings = _sizes(args, "strides", len(patch))[: len(halvings)]
+    strides = [(1,) * len(patch), *halvings]
+    return Topology(strides, [(3,) * len(patch)] * len(strides), filters[: len(strides)], _OVERHEADS[name])
+
+
+def dynunet(draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequence[float], *, exact: bool) -> Topology:
+    """Return the strides, kernel sizes and numbers of filters of a DynUNet's stages.
+
+    Those that the network's arguments `args` do not give are derived from the patch size and the spacing.
+    """
+    unstrided = (1,) * len(patch)
+    kernels = _sizes(args, "kernel_size", len(patch)) if "kernel_size" in args else []
+    filters = _numbers(args, "filters") if args.get("filters") is not None else []
+    if "strides" in args:
+        strides = _sizes(args, "strides", len(patch))
+    elif "upsample_kernel_size" in args:
+        strides = [unstrided, *_sizes(args, "upsample_kernel_size", len(patch))]
+    else:
+        strides = plan_strides(patch, spacing, exact=exact)
+        stages = len(kernels) or len(filters) or max(len(strides), _FEWEST_STAGES)
+        strides = (strides + [unstrided] * stages)[:stages]
+
+    first, most = _width(draft, len(patch))
+    filters = filters[: len(strides)] or [min(first * 2**stage, most) for stage in range(len(strides))]
+    kernels = kernels or plan_kernels(strides, spacing)
+    if not len(strides) == len(kernels) == len(filters) >= _FEWEST_STAGES:
+        raise ConfigurationError(
+            f"model.network.args: give strides, kernel_size and filters for the same {_FEWEST_STAGES} or more stages"
+        )
+    return Topology(strides, kernels, filters, overhead=1.4 if args.get("res_block") else 1.0)
+
+
+def stated_dynunet(args: Mapping[str, Any], dimensions: int) -> Topology:
+    """Return the stages of a DynUNet whose `args` state all of them, as those of an automatic plan do.
+
+    Raises:
+        ConfigurationError: they do not.
+    """
+    strides, kernels = (_sizes(args, name, dimensions) for name in ("strides", "kernel_size"))
+    filters = _numbers(args, "filters")
+    has_other_layers = "in_channels" in args or _sizes(args, "upsample_kernel_size", dimensions) != strides[1:]
+    if has_other_layers or not len(strides) == len(kernels) == len(filters):
+        raise ConfigurationError("model.network.args: strides, kernel_size and filters do not describe the network")
+    return Topology(strides, kernels, filters)
+
+
+def required_patch(draft: Draft, dimensions: int) -> Size | None:
+    """Return the patch size that the job's `model.network.args.img_size` prescribes; None without that argument."""
+    size = draft.get("model.network.args.img_size")
+    return None if size is None else _sizes({"img_size": [size]}, "img_size", dimensions)[0]
+
+
+def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topology:
+    """Fill in `model.network` with a DynUNet that suits the patch, and return the network's stages.
+
+    If the user has chosen a DynUNet, only its missing arguments are filled in. Any other network is left as it is.
+    """
+    topology = topology_for(draft, patch, spacing)
+    if _name(draft) != "DynUNet":
+        return topology
+    deepest = [length / multiple for length, multiple in zip(patch, topology.multiples, strict=True)]
+    if not all(length.is_integer() for length in deepest) or math.prod(deepest) < 2:
+        raise ConfigurationError(
+            f"training.patch must be a multiple of {show_size(topology.multiples)} for this network, and larger than "
+            "that; change or remove it"
+        )
+    reason = f"{len(topology.strides)} stages reduce the patch to {show_size(deepest)} voxels"
+    ideal = topology_for(draft, patch, spacing, exact=False).multiples
+    if math.prod(ideal) > math.prod(topology.multiples):
+        reason += f" (a patch in multiples of {show_size(ideal)} would allow a network with a wider view)"
+    if 1 in topology.kernels[0]:
+        reason += "; the first work within slices"
+    if draft.is_private:
+        reason += "; narrow, because every parameter receives noise"
+    if draft.is_quick and (obstacle := draft.capabilities.obstacle_to(Capability.SLICE_NETWORKS)):
+        reason += f"; no pretrained network is considered, because {obstacle.cause}"
+    args: dict[str, Any] = {
+        "filters": topology.filters,
+        "kernel_size": topology.kernels,
+        "strides": topology.strides,
+        "upsample_kernel_size": topology.strides[1:],
+    }
+    if heads := _further_heads(draft, len(topology.strides)):
+        args |= {"deep_supervision": True, "deep_supr_num": heads}
+        reason += "; the decoder's lower stages have losses of their own"
+    # Instance normalisation is DynUNet's default.
+    draft.choose("model.network", {"name": "DynUNet", "args": args}, reason)
+    for name, value in args.items():
+        draft.choose(f"model.network.args.{name}", value, reason)
+    return topology
+
+
+def _further_heads(draft: Draft, stages: int) -> int:
+    """Return the number of extra output heads for deep supervision in a DynUNet with this many stages.
+
+    As in nnU-Net, each lower stage of the decoder gets one, except the coarsest. The result is 0 if the job does not
+    use deep supervision.
+    """
+    if draft.is_quick or not draft.can_use(Capability.DEEP_SUPERVISION):
+        return 0
+    # The heads would receive noise too, and other weights do not have them.
+    if draft.has_noise or draft.get("model.initial") is not None:
+        return 0
+    is_wanted = draft.get("model.network.args.deep_supervision")
+    if is_wanted is None:
+        # Heads that the job's patterns do not foresee would leave the site, or stay frozen at random values.
+        patterns = _tensor_patterns(draft)
+        is_wanted = not patterns or any(HEADS in pattern for pattern in patterns)
+    return stages - _FEWEST_STAGES if is_wanted else 0
+
+
+def _tensor_patterns(draft: Draft) -> list[str]:
+    excluded = [pattern for rule in draft.get("privacy.filters") or () for pattern in rule.get("tensors", ())]
+    return [*(draft.get("model.local") or ()), *(draft.get("model.trainable") or ()), *excluded]
+
+
+def _name(draft: Draft) -> str:
+    network = draft.get("model.network")
+    return "DynUNet" if network is None else Network.model_validate(network).name
+
+
+def _width(draft: Draft, dimensions: int) -> tuple[int, int]:
+    """Return the number of filters in a DynUNet's first stage, and the upper limit for its deeper stages."""
+    if draft.is_quick:
+        return 8, 64
+    if draft.is_private:
+        return 16, 128
+    return FULL_FILTERS, 320 if dimensions == 3 else 512
+
+
+def _filters(name: str, args: Mapping[str, Any]) -> list[int]:
+    """Return the filters at each resolution of one of MONAI's networks, with MONAI's defaults."""
+
+    def doubling(argument: str, default: int, stages: int) -> list[int]:
+        first = _number(args.get(argument, default), argument)
+        return [first * 2**stage for stage in range(stages)]
+
+    match name:
+        case "UNet" | "AttentionUnet":
+            return _numbers(args, "channels")
+        case "BasicUNet":
+            return _numbers(args, "features")[:5] if "features" in args else [32, 32, 64, 128, 256]
+        case "SegResNet" | "SegResNetDS":
+            stages = len(_entries(args, "blocks_down")) if "blocks_down" in args else 4
+            return doubling("init_filters", 8 if name == "SegResNet" else 32, stages)
+        case "SwinUNETR":
+            filters = doubling("feature_size", 24, 5)
+            return [filters[0], *filters]
+        case "UNETR":
+            return doubling("feature_size", 16, 5)
+        case "VNet":
+            return [16, 32, 64, 128, 256]
+        case _:
+            return [48]  # HighResNet stays at full resolution
+
+
+def _entries(args: Mapping[str, Any], name: str) -> list[Any]:
+    entries = args.get(name)
+    if not isinstance(entries, list) or not 0 < len(entries) <= MOST_STAGES:
+        raise ConfigurationError(f"model.network.args.{name} must be a list with an entry for each stage")
+    return entries
+
+
+def _number(value: object, name: str) -> int:
+    if not isinstance(value, int) or not 0 < value < 2**16:
+        raise ConfigurationError(f"model.network.args.{name} takes whole numbers from 1 to {2**16 - 1}")
+    return value
+
+
+def _numbers(args: Mapping[str, Any], name: str) -> list[int]:
+    return [_number(entry, name) for entry in _entries(args, name)]
+
+
+def _sizes(args: Mapping[str, Any], name: str, dimensions: int) -> list[Size]:
+    sizes = [entry if isinstance(entry, list) else [entry] * dimensions for entry in _entries(args, name)]
+    if any(len(size) != dimensions for size in sizes):
+        raise ConfigurationError(f"model.network.args.{name} needs sizes of {dimensions} numbers for these data")
+    return [tuple(_number(length, name) for length in size) for size in sizes]

@@ -1,0 +1,38 @@
+"""Choose the regions for which post-processing may keep only the largest connected component."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import Draft
+from fedward_protocol.datasets.label_values import matching_labels
+
+_FEWEST_CASES = 30
+"""The fewest cases that must show a region in one piece. Then, with 95 % confidence, it is so in 90 % of all cases."""
+
+
+def choose_postprocessing(draft: Draft, pool: CombinedStatistics) -> None:
+    """Choose `training.largestComponent`. The sites' validation cases decide later whether the model applies it."""
+    # The votes come from validation patients, whom ε does not cover, and a frozen model could not take them.
+    if draft.has_noise or draft.get("model.trainable") is not None:
+        return
+    if draft.get("evaluation.noise") is not None or not draft.can_use(Capability.LARGEST_COMPONENT):
+        return
+    regions = draft.get("data.regions") or {}
+    if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:
+        reason = "one piece in every case of every site; smaller pieces are dropped if validation shows a gain"
+        draft.choose("training.largestComponent", single, reason)
+
+
+def _is_always_one_piece(names: Sequence[str], pool: CombinedStatistics) -> bool:
+    cases = 0
+    for site in pool.sites.values():
+        wanted = matching_labels(names, {label.name for label in site.labels})
+        labels = [label for label in site.labels if label.name in wanted and label.drawn and label.cases != 0]
+        # Two labels of one piece each need not touch.
+        if len(labels) > 1 or not all(label.one_piece for label in labels):
+            return False
+        cases += sum(label.cases or 0 for label in labels)
+    return cases >= _FEWEST_CASES

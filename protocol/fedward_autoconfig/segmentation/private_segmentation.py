@@ -1,0 +1,161 @@
+"""Choose a linear head on frozen DINOv2 features for a private segmentation, and how it is trained.
+
+The schedule follows from public numbers only: the budget, and the numbers of patients and sites.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.segmentation.resolution import state_ceilings
+from fedward_autoconfig.segmentation.slices import choose_fitted_windows, choose_slices, suits_slices
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.training.private_sums import choose_secure_sum, noise_of_mean, signal_to_noise
+from fedward_autoconfig.training.score_noise import choose_score_noise
+from fedward_protocol.advice import Advice
+from fedward_protocol.dinov2_sizes import COLOURS
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.model import DINOV2_PROBE
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.privacy.utility import MOST_NOISE
+from fedward_protocol.probe import FIELDS_OF_STEPS
+from fedward_protocol.tasks import SEGMENTATION
+
+_FIELDS_OF_OTHER_NETWORKS = (
+    *FIELDS_OF_STEPS,
+    "model.initial",
+    "model.local",
+    "model.trainable",
+    "privacy.filters",
+    "training.channelDropout",
+    "training.optimizer.lr",
+    "training.patch",
+    "training.updateRms",
+)
+_UNET_PARAMETERS = 500_000
+_ROUNDS = 40
+_FEWEST_ROUNDS = 15
+"""The fewest rounds for which the rules choose a DINOv2Probe. A round is one step, and fewer give no useful head."""
+_MOMENTUM = 0.8
+_DISTANCE = 2.0
+"""How far the weights of the linear head move over all rounds, per unit of signal-to-noise ratio."""
+_LARGEST_RATE = 6.0
+_AMPLE_SIGNAL = 200.0
+"""The signal-to-noise ratio from which less noise gains under 0.01 Dice, so that it is not worth any sacrifice."""
+_WEIGHT_EXPONENT = 1.5
+_LEAST_GAIN = 1.05
+"""Large sites are favoured only if that raises the signal-to-noise ratio by this factor."""
+_SECONDS_PER_CROP = 0.5
+"""The time that one crop takes on a slow CPU core. It sets the deadline of a round."""
+
+
+def uses_probe(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether a job trains a DINOv2Probe, which is a linear head on frozen DINOv2 features.
+
+    It does if it names that network, or if it names none and this is the best choice under differential privacy.
+    """
+    if draft.get("model.network") is not None:
+        return draft.has_probe
+    if not (draft.has_pretrained and draft.can_use(Capability.PROBE)):
+        return False
+    if any(draft.get(field) for field in _FIELDS_OF_OTHER_NETWORKS):
+        return False
+    if draft.get("training.differentialPrivacy.sharedNoise") is not None:  # no other network can share its noise
+        return True
+    # Without the sampling of DP-SGD, the same noiseMultiplier would mean a far larger ε.
+    if draft.get("training.differentialPrivacy.targetEpsilon") is None:
+        return False
+    if (draft.get("rounds.count") or _ROUNDS) < _FEWEST_ROUNDS or _affords_a_unet(draft, pool):
+        return False
+    with draft.at_effort(effort="quick"):
+        return suits_slices(draft, pool)
+
+
+def _affords_a_unet(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether a job of full effort has enough patients to train a whole U-Net despite the privacy noise."""
+    signal = signal_to_noise(draft, draft.training_samples(pool.sites.values()), _ROUNDS)
+    return not draft.is_quick and math.sqrt(_UNET_PARAMETERS) / signal <= MOST_NOISE
+
+
+def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outputs: int, memory_gib: float) -> None:
+    """Choose the network, crops and schedule for training a linear head on frozen DINOv2 features.
+
+    The job's channels and regions must already be chosen.
+    """
+    reason = "every trained parameter receives noise, so only a linear head on frozen features trains and travels"
+    draft.choose("model.network.name", DINOV2_PROBE, reason)
+    draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
+    if draft.can_use(Capability.GUIDED_OUTLINES) and draft.get("model.initial") is None:
+        draft.choose("model.network.args.guided", True, "smoothing within the scan's edges sharpens the outlines")
+    draft.keep("training.batchSize")
+    with draft.at_effort(effort="quick"):  # the backbone's features are best for crops of that size
+        geometry = choose_slices(draft, pool, outputs, memory_gib)
+    state_ceilings(draft, pool)
+    choose_fitted_windows(draft, pool)
+
+    _choose_validation(draft, pool)
+    samples = draft.training_samples(pool.sites.values())
+    rounds = _choose_steps(draft, samples)
+    choose_secure_sum(draft, samples)
+    choose_score_noise(draft, SEGMENTATION, max(samples))
+    draft.choose("evaluation.every", rounds, "an evaluation takes longer than all steps together")
+    crops = pool.cases * max(1, geometry.crops_per_scan) * math.ceil(channels / COLOURS)
+    hours = min(math.ceil(5 * crops * _SECONDS_PER_CROP / 3600), 9999)
+    draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
+
+
+def unscored_warning(plan: Plan) -> Iterator[str]:
+    """Yield a warning if a job holds out no patient on whom its model could be scored."""
+    if not (plan.data.validation_fraction or plan.test_sites):
+        yield Advice(
+            "all patients train, except those whom a data set holds out, so the job may end without any score that "
+            "shows whether the model is of use",
+            "that takes test patients: set data.testFraction (--test-fraction) or evaluation.externalSites",
+        )
+
+
+def _is_noisy(draft: Draft, samples: list[int]) -> bool:
+    """Return whether a job has so much privacy noise that less of it would give a clearly better model."""
+    return draft.is_private and signal_to_noise(draft, samples, _ROUNDS) < _AMPLE_SIGNAL
+
+
+def _choose_validation(draft: Draft, pool: CombinedStatistics) -> None:
+    """Let the validation patients train, if the noise makes that worthwhile and the job has no other use for them."""
+    is_needed = any(draft.get(field) for field in ("rounds.patience", "evaluation.every", "model.initial"))
+    if is_needed or draft.only_evaluates or not draft.can_use(Capability.NO_VALIDATION):
+        return
+    if _is_noisy(draft, draft.training_samples(pool.sites.values())):
+        reason = "a validation would choose nothing, and more training patients lower the noise"
+        draft.choose("data.validationFraction", 0, reason)
+
+
+def _choose_weights(draft: Draft, samples: list[int]) -> None:
+    """Give large sites more than their share of the weight, if each site adds all of its noise itself."""
+    is_summed = draft.get("aggregation.secure") or draft.get("training.differentialPrivacy.sharedNoise") is not None
+    if is_summed or not (draft.can_use(Capability.WEIGHT_EXPONENT) and _is_noisy(draft, samples)):
+        return
+    if noise_of_mean(samples, 1) >= _LEAST_GAIN * noise_of_mean(samples, _WEIGHT_EXPONENT):
+        reason = "the mean over a large site's patients has less noise than that of a small one"
+        draft.choose("aggregation.weightExponent", _WEIGHT_EXPONENT, reason)
+
+
+def _choose_steps(draft: Draft, samples: list[int]) -> int:
+    """Choose the loss, rounds, server momentum and learning rate of a DINOv2Probe; return the number of rounds."""
+    draft.choose("training.loss", "DiceCE", "the length of the steps was chosen with this loss")
+    rounds = max(1, draft.choose("rounds.count", _ROUNDS, "each is one step on all patients"))
+    reason = "momentum averages the noise of several rounds"
+    momentum = 0.0
+    if draft.choose("aggregation.algorithm", "FedAvgM", reason) == "FedAvgM":
+        momentum = draft.choose("aggregation.serverMomentum", _MOMENTUM, reason)
+        _choose_weights(draft, samples)
+    rate, reason = _LARGEST_RATE, "larger steps would oscillate"
+    if draft.is_private:
+        allowed = _DISTANCE * signal_to_noise(draft, samples, rounds) * (1 - momentum) / rounds
+        if allowed < rate:
+            rate, reason = allowed, f"the head moves as far as the noise on about {sum(samples):,} patients allows"
+    bound = draft.get("training.differentialPrivacy.maxGradNorm") or 1
+    draft.choose("training.optimizer.lr", float(f"{min(rate / bound, 10):.2g}"), reason)
+    return rounds

@@ -1,0 +1,140 @@
+"""Complete and check the settings of a segmentation job, and copy those that it needs from `model.initial`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_autoconfig.inputs.channels import choose_channels
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.segmentation.augmentation import choose_augmentation, choose_mirror
+from fedward_autoconfig.segmentation.geometry import choose_geometry, follow_picture_size
+from fedward_autoconfig.segmentation.growth import add_new_labels, growth_cautions, keep_common_outputs
+from fedward_autoconfig.segmentation.postprocessing import choose_postprocessing
+from fedward_autoconfig.segmentation.private_segmentation import configure_probe, unscored_warning, uses_probe
+from fedward_autoconfig.segmentation.regions import choose_regions, declares_labels, is_like_brats
+from fedward_autoconfig.segmentation.resolution import ceiling_warning, state_ceilings
+from fedward_autoconfig.segmentation.schedule import choose_schedule
+from fedward_autoconfig.segmentation.slices import (
+    choose_fitted_windows,
+    choose_mirrored_prediction,
+    choose_slices,
+    uses_slices,
+)
+from fedward_autoconfig.segmentation.sparse_vector import small_clip_warning, untuned_warning
+from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.spec.earlier import EarlierModel, inherit_field, names_brats
+from fedward_autoconfig.spec.settings import Settings
+from fedward_autoconfig.training.methods import complete_batch_norms
+from fedward_autoconfig.training.prediction_checks import choose_prediction_checks
+from fedward_protocol import probe
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import Plan, metric_name, needed_metrics
+from fedward_protocol.plan.deep_supervision import HEADS, TIED_HEAD, overlooked_heads
+from fedward_protocol.plan.model import CLASSIFIERS, DINOV2, DINOV2_PROBE
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
+from fedward_protocol.scores.region_metrics import MEASURES, metric_names
+
+
+def configure_segmentation(draft: Draft, pool: CombinedStatistics, memory_gib: float) -> None:
+    """Fill in the channels, regions, network and training settings that a segmentation job leaves out."""
+    channels = choose_channels(draft, pool)
+    outputs = choose_regions(draft, pool, nests_tumours=True)
+    follow_picture_size(draft, pool)
+    if uses_probe(draft, pool):
+        configure_probe(draft, pool, channels, outputs, memory_gib)
+        return
+    if uses_slices(draft, pool):
+        geometry = choose_slices(draft, pool, outputs, memory_gib)
+    else:
+        geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
+    complete_batch_norms(draft)
+    state_ceilings(draft, pool)
+    choose_mirror(draft, pool, geometry)
+    choose_mirrored_prediction(draft)
+    choose_fitted_windows(draft, pool)
+    choose_augmentation(draft, geometry)
+    choose_schedule(draft, pool, geometry)
+    choose_postprocessing(draft, pool)
+    choose_prediction_checks(draft)
+
+
+def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
+    """Yield the path of each invalid or contradictory field of a segmentation job, with cause and remedy."""
+    network = job.model.network
+    if network and network.name in CLASSIFIERS:
+        yield "model.network.name", f"{network.name} classifies; name the column to predict in data.targets"
+    elif network and network.pretrained == DINOV2_SMALL.name and not job.model.is_probe:
+        yield (
+            "model.network.pretrained",
+            f"{DINOV2_SMALL.name} fits only {DINOV2} and {DINOV2_PROBE}, not {network.name}",
+        )
+    if job.rounds and overlooked_heads(job.model, job.model.local):
+        remedy = f"add {HEADS}.* and *.{TIED_HEAD}.*"
+        yield "model.local", f"keeps the output layer, but those of deep supervision would leave the site; {remedy}"
+    yield from probe.conflicts(job.model, job.training)
+    yield from _dropped_metric(job)
+
+
+def _dropped_metric(job: Settings) -> Iterator[tuple[str, str]]:
+    """Yield a conflict if sites would not report `evaluation.metric`, because `evaluation.maxMetrics` is too low."""
+    regions = list(job.data.regions or ())
+    evaluation = job.evaluation
+    metric = metric_name(evaluation.metric) if evaluation.metric else ""
+
+    def is_reported(most: int) -> bool:
+        return metric in metric_names(regions, most, with_surface_dice=evaluation.surface_tolerance is not None)
+
+    enough_for_all = len(MEASURES) * (len(regions) + 1) + 1
+    if is_reported(enough_for_all) and not is_reported(evaluation.most_metrics):
+        allowed = needed_metrics(len(regions))
+        cause = f"with {len(regions)} regions, {metric} is not among the {evaluation.most_metrics} metrics of a site"
+        remedy = f"set evaluation.maxMetrics to {allowed}" if is_reported(allowed) else "choose a mean, such as dice"
+        yield "evaluation.metric", f"{cause}; {remedy}"
+
+
+def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
+    """Yield warnings about a segmentation plan.
+
+    They concern a resolution that is too coarse for a label, labels that differ from those of `model.initial`,
+    settings with which the noise of the sparse-vector filter would prevent learning, and a job without scores.
+    """
+    if too_coarse := ceiling_warning(plan, sites):
+        yield too_coarse
+    yield from growth_cautions(plan, sites)
+    yield from small_clip_warning(plan)
+    yield from untuned_warning(plan)
+    yield from unscored_warning(plan)
+
+
+def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistics]) -> bool:
+    """Copy the regions of `model.initial` to the job if the sites have their labels, with the settings tied to them.
+
+    Return whether the job then segments the same regions as the earlier model.
+    """
+    earlier = model.plan
+    regions = earlier.data.regions
+    are_brats = [is_like_brats(site) for site in sites]
+    if regions is None:
+        fits = all(are_brats)
+    else:
+        fits = all(declares_labels(site, regions) for site in sites) if sites else not names_brats(draft)
+    if draft.get("data.regions") is None and not (fits and add_new_labels(draft, regions, sites)):
+        if not (fits or draft.only_evaluates):
+            return False
+        inherit_field(draft, "data.regions", regions)
+        if regions is None and not all(are_brats):
+            draft.keep("data.regions", "data.labelValues")
+        else:
+            inherit_field(draft, "data.labelValues", earlier.data.label_values)
+    names = draft.get("data.regions") or BRATS_REGIONS
+    has_same_outputs = set(names) == set(regions or BRATS_REGIONS)
+    if sites and not has_same_outputs:
+        keep_common_outputs(draft, earlier)
+    if has_same_outputs or draft.only_evaluates:
+        inherit_field(draft, "training.activation", earlier.training.activation or "sigmoid")
+    # As in `choose_postprocessing`: with noise or frozen tensors, a job that trains cannot vote.
+    can_vote = not draft.has_noise and draft.get("model.trainable") is None
+    if has_same_outputs and (can_vote or draft.only_evaluates):
+        inherit_field(draft, "training.largestComponent", earlier.training.largest_component)
+    return has_same_outputs

@@ -1,0 +1,332 @@
+"""Choose the optimiser, and the length and number of rounds."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+from statistics import NormalDist
+
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.segmentation import sparse_vector
+from fedward_autoconfig.segmentation.geometry import Geometry
+from fedward_autoconfig.segmentation.growth import only_refines
+from fedward_autoconfig.segmentation.networks import FULL_FILTERS
+from fedward_autoconfig.segmentation.transfers import ASSUMED_MBPS, affordable_rounds, choose_encoding
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.training.momentum import MOMENTUM_REASON, MOMENTUM_ROUNDS, server_momentum
+from fedward_autoconfig.training.score_noise import choose_score_noise
+from fedward_protocol.plan import Percentile
+from fedward_protocol.plan.model import MOBILENET_UNET
+from fedward_protocol.pretrained import MOBILENET_V3
+from fedward_protocol.tasks import SEGMENTATION
+from fedward_protocol.window_sizes import FITTED_OVERLAP, OVERLAP, fitted_size, window_count
+
+_QUICK_WORK = 4.2e12
+"""The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
+_MOBILENET_WORK = 1.6e12
+"""The compute budget of a quick job with a MobileNetUNet, whose steps are cheaper, in multiply-adds."""
+_MUON_WORK = 1e12
+"""The compute budget of a quick job with a pretrained MobileNetUNet and Muon, which needs fewer steps."""
+_MUON_ROUND_STEPS = 12
+"""The fewest steps that the largest site takes in a round if the optimiser is Muon."""
+_SHORTEST_ROUND = 5
+"""Fewest steps of a site in a round, however many sites share the budget."""
+_WHOLE_SCAN_WORK = 2.1e12
+"""The compute budget of a quick job with a 3D network that sees most of a scan in each crop, in multiply-adds."""
+_FULL_STEPS = 250_000
+"""Steps of all sites together at full effort: as many as nnU-Net takes."""
+_PRIVATE_EPOCHS = 50
+"""The most epochs with differential privacy, where each further epoch adds noise or ε."""
+_HEAD_EPOCHS = 15
+"""The most epochs of a private linear head, which gains nothing from more."""
+_EVALUATION_SHARE = 0.1
+"""Evaluations during training should cost at most this share of the training's computation."""
+_FEWEST_EVALUATIONS = 5
+"""The fewest evaluations of trained models, so that there is progress to show and a model to select."""
+_SCORING_WORK = 20.0
+"""The cost of resampling and scoring a prediction, for each output and each voxel of the original grid."""
+_WORK_PER_CASE = 2e8
+"""The fixed cost of evaluating a case: single windows use a CPU poorly, and distances between surfaces take time."""
+_MOST_EPOCHS = 1000
+_MOST_RATE = 5e-3
+_MOST_SHARING_RATE = 2
+_MANY_SITES = 5
+"""From this many effective sites on, momentum at the server no longer makes up for averaging."""
+_MANY_SITES_WORK = 1.3
+"""The factor by which the compute budget grows if many sites share it, since each of them then takes few steps."""
+_MANY_SITES_LOGIT_SCALE = 4
+
+
+@dataclass(frozen=True, slots=True)
+class _Recipe:
+    """The constants from which a job's training schedule is computed, for the effort `quick` or `full`.
+
+    Attributes:
+        learning_rate: The learning rate of Adam and AdamW.
+        decay: The name of the learning rate's schedule.
+        passes: The most passes over the data, counted in crops. This shortens the training on small data sets.
+        rounds: The intended number of rounds. A job gets fewer if a round would be shorter than `round_steps`.
+        round_steps: Fewest steps of the largest site in a round.
+        work_per_second: The speed of a slow machine, in the unit of `Topology.work`. It sets a round's deadline.
+        longest_round: Most steps of all sites in a round, so that enough rounds are left for momentum at the server.
+        prefers_epochs: Whether each site works in proportion to its cases, if a round is long enough for that.
+        work: The factor on the number of steps that a quick training can afford.
+        encoder_rate: The learning rate of a pretrained MobileNet.
+    """
+
+    learning_rate: float
+    decay: str
+    passes: int
+    rounds: int
+    round_steps: int
+    work_per_second: float
+    longest_round: float = math.inf
+    prefers_epochs: bool = False
+    work: float = 1.0
+    encoder_rate: float = 2e-3
+
+
+_RECIPES = {
+    "quick": _Recipe(
+        learning_rate=5e-3,
+        decay="cosine",
+        passes=100,
+        rounds=30,
+        round_steps=20,
+        work_per_second=3e9,
+        prefers_epochs=True,
+    ),
+    "full": _Recipe(
+        learning_rate=1e-3, decay="polynomial", passes=3000, rounds=500, round_steps=50, work_per_second=5e11
+    ),
+}
+
+
+def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) -> None:
+    """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
+    recipe = _RECIPES[draft.effort]
+    samples = draft.training_samples(pool.sites.values())
+    epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
+    if _has_sparse_vector(draft):
+        if draft.get("model.initial") is None:  # another factor would change the earlier model's predictions
+            _choose_logit_scale(draft, sparse_vector.LOGIT_SCALE)
+        recipe = replace(recipe, decay="constant", rounds=sparse_vector.ROUNDS, round_steps=1, prefers_epochs=False)
+    elif draft.is_quick and _uses_muon(draft):
+        longest = _affordable_steps(draft, geometry) / MOMENTUM_ROUNDS
+        recipe = replace(recipe, round_steps=_MUON_ROUND_STEPS, longest_round=longest)
+        if _has_many_sites(draft, samples):
+            _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
+            recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_rate=2 * recipe.encoder_rate)
+
+    total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples))
+    choose_encoding(draft, geometry)
+    most_rounds = min(recipe.rounds, affordable_rounds(draft, geometry, total_steps / len(samples)) or recipe.rounds)
+    steps = _choose_round_length(draft, replace(recipe, rounds=most_rounds), epoch_steps, total_steps)
+    if most_rounds < recipe.rounds and max(steps) > recipe.round_steps:
+        draft.explain("training.localSteps", f"in shorter rounds, GPUs would wait for a link of {ASSUMED_MBPS} Mbit/s")
+    rounds = max(1, min(round(total_steps / sum(steps)), 2 * recipe.rounds))
+    rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
+
+    _choose_optimizer(draft, recipe)
+    # A MobileNet was slower in bfloat16.
+    if draft.is_quick and draft.get("training.amp") is not False and draft.get("model.network.name") != MOBILENET_UNET:
+        draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
+    if _has_sparse_vector(draft):
+        sparse_vector.choose_sparse_vector(draft, samples, rounds)
+    else:
+        _choose_aggregation(draft, samples, steps, rounds)
+    draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
+
+    training_work = sum(steps) * geometry.batch_size * geometry.crop_work
+    evaluation_work = max(len(steps), draft.held_out * pool.cases) * _evaluation_work(draft, pool, geometry)
+    every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds // _FEWEST_EVALUATIONS))
+    reason = f"as often as evaluation stays a small part of the work, and at least {_FEWEST_EVALUATIONS} times"
+    choose_score_noise(draft, SEGMENTATION, max(samples))
+    draft.choose("evaluation.every", every, reason)
+
+    seconds = (training_work + evaluation_work) / recipe.work_per_second
+    hours = min(math.ceil(5 * seconds / 3600), 9999)
+    machine = "CPU core" if draft.is_quick else "GPU"
+    draft.choose("rounds.deadline", f"{hours}h", f"ample for a round even if all sites share one slow {machine}")
+
+
+def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
+    """Return whether the job has so many sites that its schedule must make up for the few steps that each takes.
+
+    Sites are counted by Kish's effective sample size, so a small one counts for less than one. The result is False for
+    a job that starts from `model.initial`, or whose trainers may not support a factor on the logits.
+    """
+    return (
+        draft.can_use(Capability.LOGIT_SCALE)
+        and draft.get("model.initial") is None
+        and sum(samples) ** 2 >= _MANY_SITES * sum(count**2 for count in samples)
+    )
+
+
+def _has_sparse_vector(draft: Draft) -> bool:
+    has_mobilenet = _starts_from_mobilenet(draft) or sparse_vector.continues_mobilenet(draft)
+    return has_mobilenet and sparse_vector.suits_sparse_vector(draft)
+
+
+def _choose_logit_scale(draft: Draft, scale: int) -> None:
+    reason = "each site takes few steps, in which the network could not otherwise learn confident predictions"
+    draft.choose("model.network.args.logit_scale", scale, reason)
+
+
+def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int) -> tuple[float, str]:
+    """Return the number of optimiser steps of all sites together in the whole job, and the reason for that number."""
+    epoch = samples / geometry.batch_size
+    limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
+    if draft.is_quick:
+        limits.append(
+            (recipe.work * _affordable_steps(draft, geometry), "the budget of a short training on two CPU cores")
+        )
+    else:
+        limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
+    if draft.is_private:
+        limits.append((_PRIVATE_EPOCHS * epoch, "more would cost privacy or need more noise"))
+    if draft.is_private and draft.get("model.network.args.linear"):
+        limits.append((_HEAD_EPOCHS * epoch, "enough for a linear head"))
+    return min(limits)
+
+
+def _affordable_steps(draft: Draft, geometry: Geometry) -> float:
+    return _quick_work(draft, geometry) / (geometry.batch_size * geometry.crop_work)
+
+
+def _quick_work(draft: Draft, geometry: Geometry) -> float:
+    if draft.get("model.network.name") == MOBILENET_UNET:
+        return _MUON_WORK if _uses_muon(draft) else _MOBILENET_WORK
+    sees_whole_scans = len(geometry.patch) == 3 and not draft.has_slice_network and not geometry.shows_a_part
+    return _WHOLE_SCAN_WORK if sees_whole_scans and not draft.has_noise else _QUICK_WORK
+
+
+def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], total_steps: float) -> list[int]:
+    """Choose `training.localEpochs` or `training.localSteps`, unless the job sets one of them.
+
+    Return each site's number of optimiser steps in a round.
+    """
+    if draft.get("training.localEpochs") is None and draft.get("training.localSteps") is None:
+        round_steps = total_steps / recipe.rounds
+        epochs = round_steps / sum(epoch_steps)
+        if draft.is_private:
+            uses_epochs = total_steps >= 5 * sum(epoch_steps)
+            reason = "the patients of small and of large sites are used equally often"
+        else:
+            uses_epochs = recipe.prefers_epochs and epochs >= 1 / 3
+            reason = "each site works in proportion to its cases, and the models are averaged often"
+        most_epochs = int(min(recipe.longest_round / sum(epoch_steps), _MOST_EPOCHS))
+        if uses_epochs and most_epochs:
+            fewest = math.ceil(recipe.round_steps / max(epoch_steps)) if not draft.is_private else 1
+            draft.choose("training.localEpochs", min(max(fewest, round(epochs)), most_epochs), reason)
+        else:
+            site_steps = total_steps / len(epoch_steps)
+            most = max(_SHORTEST_ROUND, recipe.longest_round / len(epoch_steps))
+            fewest = int(min(recipe.round_steps, math.ceil(site_steps / 5), most))
+            reason = "the same at every site, so that none waits and the models are averaged often"
+            draft.choose("training.localSteps", max(fewest, round(site_steps / recipe.rounds)), reason)
+    return [draft.get("training.localSteps") or draft.get("training.localEpochs") * steps for steps in epoch_steps]
+
+
+def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
+    if _uses_muon(draft):
+        draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
+    name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
+    if name == "SGD":
+        draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
+    elif draft.get("model.network.name") in ("SwinUNETR", "UNETR"):
+        draft.choose("training.optimizer.lr", 2e-4, "transformers need small steps")
+    elif draft.get("model.network.args.linear"):
+        draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
+    elif _starts_from_mobilenet(draft):
+        reason = "larger steps erase what the encoder has learnt; the decoder gets twice this rate"
+        draft.choose("training.optimizer.lr", recipe.encoder_rate, reason)
+    elif only_refines(draft) or draft.get("model.network.pretrained") is not None:
+        draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
+    elif (narrowing := _narrowing(draft)) > 1:
+        reason = "Adam's best rate grows as a network gets narrower"
+        draft.choose("training.optimizer.lr", min(narrowing * recipe.learning_rate, _MOST_RATE), reason)
+    else:
+        draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
+    draft.choose("training.optimizer.weightDecay", 0.01 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
+    reason = (
+        "the server shortens the steps"
+        if recipe.decay == "constant"
+        else "small last steps let the sites' models converge"
+    )
+    draft.choose("training.optimizer.schedule", recipe.decay, reason)
+
+
+def _starts_from_mobilenet(draft: Draft) -> bool:
+    return not only_refines(draft) and draft.get("model.network.pretrained") == MOBILENET_V3.name
+
+
+def _uses_muon(draft: Draft) -> bool:
+    """Return whether the job trains with the optimiser Muon.
+
+    That is so if it names no other optimiser, and either starts from a pretrained MobileNetUNet without noise in its
+    updates, or has the settings for the sparse-vector filter `svt`.
+    """
+    is_open = draft.get("training.optimizer.name") in (None, "Muon")
+    return is_open and (_has_sparse_vector(draft) or (_starts_from_mobilenet(draft) and not draft.has_noise))
+
+
+def _narrowing(draft: Draft) -> float:
+    """Return the factor by which the job's DynUNet has fewer first-stage filters than the default for `full` effort.
+
+    The factor is 1 for another network, a quick job, or a job with privacy noise. See Yang et al. (2021) on how
+    training settings scale with a network's width.
+    """
+    if draft.is_quick or draft.has_noise or draft.get("model.network.name") != "DynUNet":
+        return 1
+    filters: list[int] = draft.get("model.network.args.filters") or [FULL_FILTERS]
+    return FULL_FILTERS / filters[0]
+
+
+def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], rounds: int) -> None:
+    """Choose FedAvgM and its server momentum (Hsu et al., 2019), if that suits the job's network and length."""
+    # Momentum moves the weights away from the running statistics of batch normalisation, which are only averaged.
+    # That was measured to be harmless for the slice networks alone.
+    norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
+    has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm
+    is_suitable = has_instance_norm or draft.has_slice_network
+    if is_suitable and (momentum := server_momentum(draft, samples, steps, rounds)):
+        reason = MOMENTUM_REASON
+        rule = {"algorithm": "FedAvgM", "serverMomentum": momentum}
+        if _uses_muon(draft) and (rate := _sharing_rate(draft)) > 1:
+            rule["serverLearningRate"] = rate
+            reason += ", and the server's rate for the values that the filter percentile drops"
+        draft.choose("aggregation", rule, reason)
+
+
+def _sharing_rate(draft: Draft) -> float:
+    """Return the server learning rate that makes up for the values that the filter `percentile` drops from updates.
+
+    It restores the L2 norm of an update with normally distributed values, up to a limit. Without the filter it is 1.
+    """
+    filters = [each for each in draft.get("privacy.filters") or () if each.get("name") == "percentile"]
+    keep = min((Percentile.model_validate(each).keep for each in filters), default=1.0)
+    normal = NormalDist()
+    smallest_kept = -normal.inv_cdf(keep / 2)
+    kept_squares = keep + 2 * smallest_kept * normal.pdf(smallest_kept)
+    return round(min(1 / math.sqrt(kept_squares), _MOST_SHARING_RATE), 1)
+
+
+def _evaluation_work(draft: Draft, pool: CombinedStatistics, geometry: Geometry) -> float:
+    """Estimate the computation for predicting and scoring one case, in the unit of `Topology.work`.
+
+    Predicting a crop counts as a third of training on it.
+    """
+    is_fitted = draft.has_slice_network and draft.get("training.fitWindows")
+    overlap = FITTED_OVERLAP if is_fitted else OVERLAP
+    windows = 1.0
+    for length, crop in zip(geometry.shape, geometry.patch, strict=True):
+        size = fitted_size(length, crop) if is_fitted else crop
+        windows *= window_count(length, size, overlap) * size / crop
+    if draft.get("model.network.args.mirror_axis") is not None:
+        windows *= 2
+    scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
+    # Metrics run on a CPU, so they cost a GPU as much as it could compute in that time.
+    scoring *= _RECIPES[draft.effort].work_per_second / _RECIPES["quick"].work_per_second
+    return windows * geometry.crop_work / 3 + scoring + _WORK_PER_CASE

@@ -1,0 +1,404 @@
+"""Choose a pretrained 2D network where that suits scans and effort, with its spacing, patch and batch."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.segmentation.geometry import (
+    COARSEST_SPACING,
+    Geometry,
+    check_dimensions,
+    choose_spacing,
+    feature_capacity,
+)
+from fedward_autoconfig.segmentation.magnification import at_one_size, differs_in_resolution
+from fedward_autoconfig.segmentation.resolution import Grid, ceilings, trained_labels
+from fedward_autoconfig.segmentation.sparse_vector import suits_sparse_vector
+from fedward_autoconfig.segmentation.topology import Size
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
+from fedward_autoconfig.training.methods import keeps_batch_norms
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan.base import LONGEST_SIDE
+from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
+
+_THICK_SLICES = 2
+"""Slices count as thick if they lie at least this many times as far apart as the pixels within a slice.
+
+Neighbouring slices then differ so much that a short training gains little from 3D context.
+"""
+_MOST_VOXELS_IN_3D = 64**3
+"""The largest scan that suits a 3D network at quick effort.
+
+An affordable crop shows under a quarter of a larger one.
+"""
+_MOST_THICK_SLICES = 32
+"""The most thick slices that suit a 2D network at full effort. A longer stack gives a 3D network useful context."""
+_MULTIPLE = 16
+"""A crop's sides must be multiples of this, because the network halves a slice four times."""
+_SMALLEST_SIDE = 4 * _MULTIPLE
+_CROP_PIXELS = {"quick": 128**2, "full": 512**2}
+_KEPT_DICE = 0.985
+"""The Dice that every label's true masks should still have after resampling, if that needs not too many crops."""
+_FEWEST_PIXELS_ACROSS = 8
+"""The thickness in pixels that a label should keep.
+
+It limits shrinking where a site has not measured the loss of Dice. Small slices are enlarged to approach it.
+"""
+_MOST_ENLARGEMENT = 1.5
+_CROPS_PER_SLICE = 8
+"""The most crops that may be needed to cover a slice, so that a crop shows the surroundings of a structure.
+
+This limit does not apply if all labels are thin.
+"""
+_THICKNESSES_PER_CROP = 8
+"""Labels count as thin if a crop is this many times as wide as the thickest of them."""
+_MOST_CROPS_PER_SLICE = 64
+_MOST_CROPS_PER_SCAN = 600
+"""The most crops that a resampled scan may need.
+
+With more, a short training would see too little and score too long.
+"""
+_FINER = 1.02
+"""The factor by which each step of the search makes the spacing finer."""
+_LEAST_VIEW = 0.8
+"""The share of a slice's side that a crop shows after enlarging."""
+_NOTABLE_RATIO = 1.2
+"""The ratio from which two spacings count as different. A scan is not resampled for a smaller change."""
+_SHRINKING = 1.2
+"""Ratio of pixels from which resizing counts as making a picture smaller."""
+_BATCH_SIZE = 8
+_PRIVATE_BATCH_SIZE = 16
+_FEATURES_PER_PIXEL = 210
+_WORK_PER_PIXEL = {RESNET_UNET: 12_600, MOBILENET_UNET: 4_400, DINOV2_PROBE: 0}
+_WORK_PER_OUTPUT = 150
+"""The cost of each output for each pixel, on top of `_WORK_PER_PIXEL`.
+
+Both costs are in the unit of `Topology.work`, and follow the CPU time of a step rather than its arithmetic.
+"""
+
+
+def uses_slices(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether the job trains a 2D network on slices, because it names one or because that suits its data."""
+    if draft.get("model.network") is not None:
+        return draft.has_slice_network
+    if draft.starts_from_resnet:
+        return True
+    # These were chosen with a DynUNet in mind, or name its tensors.
+    given = ["training.patch", "model.initial", "model.trainable"]
+    if draft.has_noise or not keeps_batch_norms(draft):
+        given.append("model.local")
+    if any(draft.get(field) not in (None, []) for field in given) or "exclude" in draft.filters:
+        return False
+    if not draft.can_use(Capability.SLICE_NETWORKS):
+        return False
+    # Noise on millions of parameters would erase the pretraining, unless the server limits it.
+    if draft.has_noise and not (_trains_only_a_head(draft, pool) or suits_sparse_vector(draft)):
+        return False
+    if not draft.is_quick and (draft.has_noise or not draft.has_pretrained):
+        return False
+    return suits_slices(draft, pool)
+
+
+def suits_slices(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether the scans are better segmented slice by slice than by a 3D network."""
+    across = _slice_axis(draft, pool)
+    plane = _plane(pool, across)
+    if not _keeps_slices(draft, pool, across):
+        return False
+    shape = pool.shape(pool.spacing)
+    return not _suits_3d(draft, pool, across) and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
+
+
+def _suits_3d(draft: Draft, pool: CombinedStatistics, across: int | None) -> bool:
+    """Return whether a 3D network suits the scans better than a pretrained 2D network on their slices.
+
+    That depends on the job's effort, and on the thickness and number of the slices. `across` is the axis along which
+    the scans would be sliced.
+    """
+    if across is None:
+        return False
+    shape = pool.shape(pool.spacing)
+    if draft.is_quick:
+        return not _is_thick(pool, across) and math.prod(shape) <= _MOST_VOXELS_IN_3D
+    return not _is_thick(pool, across) or shape[across] > _MOST_THICK_SLICES
+
+
+def _keeps_slices(draft: Draft, pool: CombinedStatistics, across: int | None) -> bool:
+    """Return whether the job's `training.spacing`, if set, is close to the scans' own along the slice axis `across`.
+
+    A 2D network could not honour another value, because it does not resample between slices.
+    """
+    check_dimensions(draft, pool)
+    given = draft.get("training.spacing")
+    if given is None or across is None:
+        return True
+    return bool(1 / _NOTABLE_RATIO <= given[across] / pool.spacing[across] <= _NOTABLE_RATIO)
+
+
+def _is_thick(pool: CombinedStatistics, across: int) -> bool:
+    return all(pool.spacing[across] >= _THICK_SLICES * pool.spacing[axis] for axis in _plane(pool, across))
+
+
+def _trains_only_a_head(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether a differentially private job trains only a linear head on a frozen, pretrained encoder.
+
+    This is chosen only for 2D images, because its benefit was measured only for them.
+    """
+    has_encoder = draft.has_pretrained or draft.starts_from_resnet
+    is_open = draft.get("model.network") is None and draft.get("model.trainable") is None
+    return draft.is_private and not draft.filters and has_encoder and is_open and pool.dimensions == 2
+
+
+def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_gib: float) -> Geometry:
+    """Choose the network, spacing or resizing, patch and batch size of a job that segments with a 2D network."""
+    check_dimensions(draft, pool)
+    across = _slice_axis(draft, pool)
+    plane = _plane(pool, across)
+    trains_only_a_head = _trains_only_a_head(draft, pool)
+    name = _choose_network(draft, pool, across, is_linear=trains_only_a_head)
+    if trains_only_a_head:
+        _choose_private_head(draft)
+
+    if _resizes(draft, pool):
+        reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
+        draft.choose("training.resize", True, reason)
+    elif _needs_one_size(draft, pool):
+        _choose_picture_size(draft, pool)
+    if draft.get("training.resize") and pool.dimensions == 2:
+        shape = tuple(draft.get("training.pictureSize") or ()) or _resized_shape(draft, pool)
+    else:
+        shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
+    reason = f"as much of the median slice ({show_size(shape[axis] for axis in plane)} pixels) as the effort allows"
+    patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
+    if any(patch[axis] % _MULTIPLE for axis in plane):
+        raise ConfigurationError(f"training.patch must be a multiple of {_MULTIPLE} within a slice; change it")
+
+    if draft.get("training.resize") and not draft.get("training.pictureSize"):
+        shape = patch
+    pixels = math.prod(patch)
+    fitting = int(feature_capacity(draft, memory_gib, dimensions=2) / (pixels * (_FEATURES_PER_PIXEL + outputs)))
+    if not fitting and draft.get("training.batchSize") is None:
+        raise ConfigurationError("no crop fits the memory; raise model.auto.memory, or set a smaller training.patch")
+    reason = "batch normalisation needs several crops" if fitting >= _BATCH_SIZE else "as many as fit the memory"
+    batch_size = draft.choose("training.batchSize", min(_BATCH_SIZE, fitting), reason)
+    return Geometry(shape, patch, batch_size, outputs, pixels * (_WORK_PER_PIXEL[name] + _WORK_PER_OUTPUT * outputs))
+
+
+def choose_mirrored_prediction(draft: Draft) -> None:
+    """Turn on test-time mirroring for an automatically chosen 2D network, if it trains on mirrored slices."""
+    axes = [axis for axis in draft.get("training.mirror") if axis != draft.get("model.network.args.slice_axis")]
+    if draft.has_slice_network and draft.has_chosen("model.network.name") and axes:
+        reason = "averaging the predictions for a scan and its mirror image is a little more accurate"
+        draft.choose("model.network.args.mirror_axis", axes[0], reason)
+
+
+def choose_fitted_windows(draft: Draft, pool: CombinedStatistics) -> None:
+    """Turn on `training.fitWindows`, which sizes the sliding windows of inference to each slice of a volume.
+
+    It applies to 2D networks on volumes. A job that only evaluates takes the setting from its initial model instead.
+    """
+    is_suitable = draft.has_slice_network and pool.dimensions == 3 and not draft.only_evaluates
+    if is_suitable and draft.can_use(Capability.FIT_WINDOWS):
+        draft.choose("training.fitWindows", True, "scoring skips a blank margin, and computes most pixels only once")
+
+
+def _slice_axis(draft: Draft, pool: CombinedStatistics) -> int | None:
+    """Return the axis along which a volume is sliced: the job's, or the clearly coarsest, or else the last."""
+    if pool.dimensions == 2:
+        return None
+    given = draft.get("model.network.args.slice_axis")
+    if given is not None and (type(given) is not int or given not in range(3)):
+        raise ConfigurationError("model.network.args.slice_axis must be 0, 1 or 2")
+    patch = list(draft.get("training.patch") or ())
+    if given is None and patch.count(1) == 1:
+        return patch.index(1)
+    if given is not None:
+        return given
+    *_, second, coarsest = sorted(range(3), key=lambda axis: pool.spacing[axis])
+    return coarsest if pool.spacing[coarsest] > _NOTABLE_RATIO * pool.spacing[second] else 2
+
+
+def _plane(pool: CombinedStatistics, across: int | None) -> list[int]:
+    return [axis for axis in range(pool.dimensions) if axis != across]
+
+
+def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None, *, is_linear: bool) -> str:
+    is_given = draft.get("model.network") is not None
+    reason = "a 2D U-Net on a pretrained encoder learns most from the few pictures of a study"
+    if across is not None and _is_thick(pool, across):
+        ratio = pool.spacing[across] / max(pool.spacing[axis] for axis in _plane(pool, across))
+        reason = f"slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
+    elif across is not None:
+        reason = "an affordable 3D crop would show too little of a scan, so a 2D network segments one slice at a time"
+    # A MobileNetUNet has no linear head, and was not measured from random weights.
+    needs_resnet = is_linear or draft.starts_from_resnet or not draft.has_pretrained
+    if not needs_resnet and (obstacle := draft.capabilities.obstacle_to(Capability.MOBILENET)):
+        needs_resnet = True
+        reason += f"; no {MOBILENET_UNET} is considered, because {obstacle.cause}"
+    name = draft.choose("model.network.name", RESNET_UNET if needs_resnet else MOBILENET_UNET, reason)
+    if across is not None:
+        draft.choose(
+            "model.network.args.slice_axis", across, "the axis with a clearly larger spacing, or else foot-head"
+        )
+    if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
+        weights = SLICE_NETWORKS[name]
+        reason = f"pretraining helps when cases are few, so the encoder starts from {weights.credit()}"
+        draft.choose("model.network.pretrained", weights.name, reason)
+    return name
+
+
+def _choose_private_head(draft: Draft) -> None:
+    reason = "every trained parameter receives noise, so only a linear head on the frozen encoder trains"
+    draft.choose("model.network.args.linear", True, reason)
+    draft.choose("model.trainable", ["head.*"], reason)
+    draft.choose("training.batchSize", _PRIVATE_BATCH_SIZE, "larger batches dilute the noise")
+
+
+def _resizes(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether all 2D images should be resized to one size instead of being resampled to one spacing.
+
+    That is so if some site's images have no physical spacing, the images have no wide border of zeros, and shrinking
+    them preserves the labels. A patch or spacing that the user has set rules it out.
+    """
+    if pool.is_masked or not _may_resize(draft, pool):
+        return False
+    size = _resized_shape(draft, pool)
+    shrunk = [site for site in pool.sites.values() if _pixels(site) > _SHRINKING * math.prod(size)]
+    return all(_keeps_labels(draft, site, Grid(size=size)) for site in shrunk)
+
+
+def _may_resize(draft: Draft, pool: CombinedStatistics) -> bool:
+    is_open = all(draft.get(field) is None for field in ("training.patch", "training.spacing"))
+    return is_open and any(site.is_in_pixels for site in pool.sites.values())
+
+
+def _needs_one_size(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether the sites' 2D images must be resized to one size because they differ in resolution.
+
+    Otherwise the same structures would appear large at one site and small at another.
+    """
+    is_open = draft.get("training.resize") is None and _may_resize(draft, pool)
+    if not (is_open and draft.can_use(Capability.PICTURE_SIZE)):
+        return False
+    return differs_in_resolution(draft.get("data.regions"), pool)
+
+
+def _choose_picture_size(draft: Draft, pool: CombinedStatistics) -> None:
+    """Turn on `training.resize`, and choose a `training.pictureSize` if the size of one crop would be too small.
+
+    That is the smallest size at which the labels are preserved, within the limits on crops.
+    """
+    reason = "by the thickness of their labels, the sites' pictures probably show the same view at different scales"
+    draft.choose("training.resize", True, reason)
+    alike = at_one_size(pool)
+    whole = math.sqrt(math.prod(alike.extent) / _CROP_PIXELS[draft.effort])
+    step = max(_coarsest_step(draft, alike, (0, 1), whole), max(alike.extent) / LONGEST_SIDE)
+    if whole > _NOTABLE_RATIO * step:
+        size = alike.shape((step, step))
+        draft.choose("training.pictureSize", size, "at the size of a crop, a label would lose too much")
+
+
+def _keeps_labels(draft: Draft, site: Statistics, grid: Grid) -> bool:
+    """Return whether resampling to `grid` leaves the true masks of all trained labels at a site nearly unchanged."""
+    regions = draft.get("data.regions")
+    factor = grid.coarsening(site)
+    unmeasured = [label.thickness for label in trained_labels(regions, site) if label.kept_dice is None]
+    thinnest = min(filter(None, unmeasured), default=math.inf)
+    is_visible = factor == 1 or thinnest / (factor * min(site.spacing)) >= _FEWEST_PIXELS_ACROSS
+    return is_visible and all(ceiling >= _KEPT_DICE for ceiling in ceilings(regions, [site], grid).values())
+
+
+def _resized_shape(draft: Draft, pool: CombinedStatistics) -> Size:
+    """Return the size in pixels to which 2D images are resized.
+
+    It has the aspect ratio of the largest site's images, and as many pixels as the images of the site with the most
+    pixels, up to the size of a crop.
+    """
+    pixels = min(max(map(_pixels, pool.sites.values())), _CROP_PIXELS[draft.effort])
+    extent = pool.largest_site.extent
+    return tuple(max(1, round(length * math.sqrt(pixels / math.prod(extent)))) for length in extent)
+
+
+def _pixels(site: Statistics) -> float:
+    """Return the number of pixels in a site's median 2D image."""
+    return math.prod(site.extent) / math.prod(site.spacing)
+
+
+def _spacing(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -> tuple[list[float], str]:
+    """Return the spacing to which scans are resampled for a 2D network, and the reason for it.
+
+    It starts from the median spacing. A quick job coarsens it, so that a crop shows more of a slice. It is made finer
+    if a thin label needs that.
+    """
+    spacing = [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in pool.spacing]
+    reason = f"the median of {pool.cases} cases"
+    finest = min(spacing[axis] for axis in plane)
+    whole = math.sqrt(math.prod(pool.extent[axis] for axis in plane) / _CROP_PIXELS[draft.effort])
+    step = _coarsest_step(draft, pool, plane, whole)
+    # A smaller gain is not worth the blur.
+    if draft.is_quick and step > _NOTABLE_RATIO * finest:
+        aim = "a crop shows a whole slice" if step == whole else "a crop shows more of a slice"
+        reason = f"coarser than the scans' {show_size(spacing)}, so that {aim}"
+        spacing = _within_slices(spacing, plane, step)
+    elif finest > _NOTABLE_RATIO * (step := _enlarged_step(draft, pool, finest, whole)):
+        reason = f"finer than the scans' {show_size(spacing)}, so that the encoder's strides do not skip a thin label"
+        spacing = [float(f"{step:.3g}") if axis in plane else own for axis, own in enumerate(spacing)]
+    if pool.dimensions == 3:
+        reason += "; each scan keeps its own slices"
+    return spacing, reason
+
+
+def _within_slices(spacing: Sequence[float], plane: Sequence[int], step: float) -> list[float]:
+    """Return `spacing` with its values along the in-plane axes `plane` raised to at least `step`."""
+    step = min(float(f"{step:.3g}"), COARSEST_SPACING)
+    return [max(own, step) if axis in plane else own for axis, own in enumerate(spacing)]
+
+
+def _thicknesses(draft: Draft, pool: CombinedStatistics) -> list[float]:
+    labels = (label for site in pool.sites.values() for label in trained_labels(draft.get("data.regions"), site))
+    return [label.thickness for label in labels if label.thickness]
+
+
+def _coarsest_step(draft: Draft, pool: CombinedStatistics, plane: Sequence[int], whole: float) -> float:
+    """Return the largest spacing within a slice that preserves all labels, as far as the limits on crops allow.
+
+    The search starts at `whole`, the spacing at which one crop shows a whole slice, and tries ever finer spacings.
+    """
+    slices = math.prod(length for axis, length in enumerate(pool.shape(pool.spacing)) if axis not in plane)
+    affordable = whole / math.sqrt(min(_MOST_CROPS_PER_SLICE, _MOST_CROPS_PER_SCAN / slices))
+    thickest = max(_thicknesses(draft, pool), default=math.inf)
+    spanning = _THICKNESSES_PER_CROP * thickest / math.sqrt(_CROP_PIXELS[draft.effort])
+    limit = max(affordable, min(whole / math.sqrt(_CROPS_PER_SLICE), spanning))
+    step = whole
+    while step > limit:
+        grid = Grid([step] * pool.dimensions, slice_axis=_slice_axis(draft, pool))
+        if all(_keeps_labels(draft, site, grid) for site in pool.sites.values()):
+            break
+        step = max(limit, step / _FINER)
+    return step
+
+
+def _enlarged_step(draft: Draft, pool: CombinedStatistics, finest: float, whole: float) -> float:
+    """Return the in-plane spacing at which the thinnest label is enough pixels wide for the network.
+
+    The result is limited so that the scans are not enlarged too far beyond their own spacing `finest`, and so that a
+    crop still shows most of a slice. At the spacing `whole`, one crop shows all of it.
+    """
+    needed = min(_thicknesses(draft, pool), default=math.inf) / _FEWEST_PIXELS_ACROSS
+    return max(needed, finest / _MOST_ENLARGEMENT, _LEAST_VIEW * whole)
+
+
+def _patch(draft: Draft, shape: Size, plane: Sequence[int]) -> Size:
+    """Return the crop size for a 2D network: the median slice, rounded to side lengths that the network accepts.
+
+    The longer side is then shortened until the crop has about as many pixels as the job's effort allows.
+    """
+    patch = [1] * len(shape)
+    for axis in plane:
+        patch[axis] = min(max(2, round(shape[axis] / _MULTIPLE)) * _MULTIPLE, LONGEST_SIDE)
+    while math.prod(patch) > 1.15 * _CROP_PIXELS[draft.effort]:
+        patch[max(plane, key=lambda axis: patch[axis])] -= _MULTIPLE
+    return tuple(patch)

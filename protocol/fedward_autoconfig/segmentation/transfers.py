@@ -1,0 +1,58 @@
+"""Keep GPUs from waiting for the transfers of a large model: choose the encoding, and limit the number of rounds.
+
+A plan is made before any link or GPU is measured, and is the same everywhere. So these rules assume both speeds.
+"""
+
+from __future__ import annotations
+
+from fedward_autoconfig.segmentation.geometry import Geometry
+from fedward_autoconfig.spec.draft import Draft
+
+ASSUMED_STEP_S = 0.2
+"""The assumed seconds for a training step at full effort. It is an estimate, and was not measured on a GPU."""
+ASSUMED_MBPS = 20
+"""The assumed speed of a hospital's link in each direction, in Mbit/s."""
+_LARGE_MODEL = 2_500_000
+"""The number of parameters from which updates are quantised. Fewer take under four seconds to send in float32."""
+_TRANSFER_SHARE = 0.1
+"""Model transfers should take at most this share of the time that training steps take."""
+_FEWEST_ROUNDS = 60
+"""Transfers never limit a job to fewer rounds than this, because the sites' models drift apart in long rounds."""
+_BYTES_UP_AND_DOWN = {"fp16": (2, 4), "bf16": (2, 2), "int8": (1.02, 1.02)}
+_EXACT_BYTES = 4
+
+
+def choose_encoding(draft: Draft, geometry: Geometry) -> None:
+    """Set `transport.encoding` to int8 for a large model. Every site that can run an automatic job supports that."""
+    if parameters := _large_model(draft, geometry):
+        megabytes = _EXACT_BYTES * parameters / 1e6
+        reason = f"an exact update has {megabytes:.0f} MB; rounding each round's change leaves a quarter of that"
+        draft.choose("transport.encoding", "int8", reason)
+
+
+def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> int | None:
+    """Return the largest number of rounds for which model transfers stay short compared with the training time.
+
+    `site_steps` is a site's number of training steps over all rounds. The result is None if no such limit applies.
+    """
+    parameters = _large_model(draft, geometry)
+    # Longer rounds would multiply the training of a job that counts in rounds.
+    if not parameters or draft.get("rounds.count") is not None or draft.get("rounds.patience") is not None:
+        return None
+    up, down = _BYTES_UP_AND_DOWN.get(draft.get("transport.encoding"), (_EXACT_BYTES, _EXACT_BYTES))
+    transfer_s = 8 * (up + down) * parameters / (ASSUMED_MBPS * 1e6)
+    return max(_FEWEST_ROUNDS, int(_TRANSFER_SHARE * site_steps * ASSUMED_STEP_S / transfer_s))
+
+
+def _large_model(draft: Draft, geometry: Geometry) -> int | None:
+    """Return the model's number of parameters if the job's transfers are worth reducing; otherwise None.
+
+    They are if the model is large, all of its layers are trained, the effort is `full`, and the job has no noise,
+    filters or secure aggregation.
+    """
+    # Noise, filters and the range of secure aggregation suit the change of a usual round. Masks cannot be rounded.
+    is_protected = draft.has_noise or draft.filters or draft.get("aggregation.secure")
+    sends_less = draft.only_evaluates or draft.get("model.trainable") is not None
+    if draft.is_quick or is_protected or sends_less or (geometry.parameters or 0) < _LARGE_MODEL:
+        return None
+    return geometry.parameters

@@ -1,0 +1,1 @@
+"""What every rule works on: a job's unfinished spec, its earlier model and its sites' capabilities."""

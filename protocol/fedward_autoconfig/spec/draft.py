@@ -1,0 +1,206 @@
+"""A job's spec while it is being completed: rules fill in only what the user left out."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Any, Literal, TypeVar
+
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability, with_older_sites
+from fedward_autoconfig.spec.fields import check_field, keys_of, read_field
+from fedward_protocol.datasets.patient_split import estimate_training
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
+from fedward_protocol.plan.model import DINOV2_PROBE, SLICE_NETWORKS
+
+Effort = Literal["quick", "full"]
+T = TypeVar("T")
+
+
+class ConfigurationError(ValueError):
+    """A job cannot be configured; the message gives cause and remedy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """A derived setting.
+
+    Attributes:
+        field: The setting's path below `spec`, such as "training.patch".
+        value: The chosen value, in the types of JSON.
+        reason: Why the rule chose this value.
+    """
+
+    field: str
+    value: Any
+    reason: str
+
+
+class Draft:
+    """A job's spec while the configuration rules fill it in, with a record of each value that they chose.
+
+    The arguments are those of `configure`. Every method that takes the dotted path of a field raises
+    `UnknownFieldError` if jobs have no such field.
+    """
+
+    def __init__(
+        self,
+        given: Mapping[str, Any],
+        effort: Effort,
+        *,
+        capabilities: Capabilities = ALL_CAPABILITIES,
+        has_sites_of_0_2: bool = False,
+        has_sites_of_0_3: bool = False,
+        has_pretrained: bool = True,
+        starts_from_resnet: bool = False,
+        kept: Iterable[str] = (),
+    ) -> None:
+        self.kept = {check_field(field) for field in kept}
+        self.starts_from_resnet = starts_from_resnet
+        self.capabilities = with_older_sites(capabilities, of_0_2=has_sites_of_0_2, of_0_3=has_sites_of_0_3)
+        self.has_pretrained = has_pretrained
+        self.spec: dict[str, Any] = _as_json(given)
+        self.effort = effort
+        self.choices: list[Choice] = []
+
+    def can_use(self, capability: Capability) -> bool:
+        """Return whether the job may use a feature that older releases of Fedward lack."""
+        return capability in self.capabilities
+
+    @property
+    def has_sites_of_0_2(self) -> bool:
+        """Whether the job is limited to the features of version 0.2. `can_use` checks a single feature."""
+        return not self.can_use(Capability.TARGET_STATISTICS)
+
+    @property
+    def has_sites_of_0_3(self) -> bool:
+        """Whether the job is limited to the features of version 0.3 or older. `can_use` checks a single feature."""
+        return not self.can_use(Capability.SCORE_NOISE)
+
+    @property
+    def is_quick(self) -> bool:
+        return self.effort == "quick"
+
+    @property
+    def is_private(self) -> bool:
+        return self.get("training.differentialPrivacy") is not None
+
+    @property
+    def filters(self) -> set[str]:
+        """The names of the job's privacy filters."""
+        return {each.get("name") for each in self.get("privacy.filters") or ()}
+
+    @property
+    def has_noise(self) -> bool:
+        """Whether differential privacy or a filter of the job adds noise to the updates."""
+        return self.is_private or not self.filters.isdisjoint({"gaussianNoise", "svt"})
+
+    @property
+    def has_slice_network(self) -> bool:
+        return self.get("model.network.name") in SLICE_NETWORKS
+
+    @property
+    def has_probe(self) -> bool:
+        return bool(self.get("model.network.name") == DINOV2_PROBE)
+
+    @property
+    def only_evaluates(self) -> bool:
+        return bool(self.get("rounds.count") == 0)
+
+    @property
+    def held_out(self) -> float:
+        """The share of a site's patients that is held out for validation and testing."""
+        validation: float | None = self.get("data.validationFraction")
+        test: float = self.get("data.testFraction") or 0
+        return (USUAL_VALIDATION_FRACTION if validation is None else validation) + test
+
+    @contextmanager
+    def at_effort(self, effort: Effort) -> Iterator[None]:
+        """Replace the job's effort, "quick" or "full", for the duration of the `with` block."""
+        own = self.effort
+        self.effort = effort
+        try:
+            yield
+        finally:
+            self.effort = own
+
+    def usable(self, site: Statistics) -> Statistics:
+        """Return what the rules may use of a site's statistics.
+
+        Everyone with the model sees its settings, and ε does not cover them. Those of a private job must therefore not
+        depend on anybody's masks.
+        """
+        return site.with_declared_labels() if self.is_private else site
+
+    def training_samples(self, sites: Iterable[Statistics]) -> list[int]:
+        """Estimate each site's training cases, or with differential privacy its training patients."""
+        return [estimate_training(site.patients if self.is_private else site.cases, self.held_out) for site in sites]
+
+    def get(self, field: str) -> Any:
+        """Return the value of a field, or None if it has none yet."""
+        return read_field(self.spec, field)
+
+    def choose(self, field: str, value: T, reason: str) -> T:
+        """Set a field unless it has a value, and return the value that applies.
+
+        A field that `keep` has locked stays empty. `value` is still returned then, so that the rules can estimate
+        sizes.
+        """
+        given: T | None = self.get(field)
+        if given is not None:
+            return given
+        if any(f"{field}.".startswith(f"{kept}.") for kept in self.kept):
+            return value
+        self.overwrite(field, value, reason)
+        return value
+
+    def overwrite(self, field: str, value: Any, reason: str) -> None:
+        """Set a field of the spec even if it already has a value or is locked, and record the reason.
+
+        This is for configuration rules that add to a value that the user gave.
+        """
+        *parents, key = keys_of(field)
+        section = self.spec
+        for parent in parents:
+            section[parent] = section.get(parent) or {}
+            section = section[parent]
+        section[key] = _as_json(value)
+        self.record(field, value, reason)
+
+    def record(self, field: str, value: Any, reason: str) -> None:
+        """Record a chosen value and its reason, for a rule that has already written the value into the spec."""
+        self.choices.append(Choice(check_field(field), _as_json(value), reason))
+
+    def keep(self, *fields: str) -> None:
+        """Prevent later rules from adding anything to these fields, even if they are empty."""
+        self.kept.update(map(check_field, fields))
+
+    def has_chosen(self, field: str) -> bool:
+        """Return whether a rule has set a field."""
+        check_field(field)
+        return any(each.field == field for each in self.choices)
+
+    def explain(self, field: str, text: str) -> None:
+        """Append `text` to the recorded reason for a field's value. This does nothing if no rule chose the value."""
+        check_field(field)
+        self.choices = [
+            replace(each, reason=f"{each.reason}; {text}") if each.field == field else each for each in self.choices
+        ]
+
+
+def show_size(lengths: Iterable[float]) -> str:
+    """Format a size: 32 × 48 × 32."""
+    return " × ".join(f"{length:g}" for length in lengths)
+
+
+def show_names(names: Iterable[str], most: int = 8) -> str:
+    """Join the first `most` names with commas, and end with "and 3 more" if there are others."""
+    listed = list(names)
+    text = ", ".join(listed[:most]) or "none"
+    return f"{text} and {len(listed) - most} more" if len(listed) > most else text
+
+
+def _as_json(value: Any) -> Any:
+    return json.loads(json.dumps(value, default=dict))

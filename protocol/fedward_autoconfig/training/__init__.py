@@ -1,0 +1,1 @@
+"""The rules for training and evaluation that both tasks share."""

@@ -1,0 +1,78 @@
+"""Add noise to the evaluation scores of a differentially private job, so that its ε also covers held-out patients."""
+
+from __future__ import annotations
+
+import math
+
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
+from fedward_autoconfig.spec.draft import Draft
+from fedward_protocol.advice import Advice
+from fedward_protocol.plan import Data, DifferentialPrivacy, Plan, ScoreNoise, Training, metric_name
+from fedward_protocol.plan.evaluation import MOST_SCORE_DELTA, SCORE_EPSILONS
+from fedward_protocol.privacy.gaussian import gaussian_epsilon
+from fedward_protocol.privacy.score_noise import can_have_noise
+from fedward_protocol.tasks import BuiltInTask
+
+
+def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
+    """Choose the noise on a differentially private job's scores, `evaluation.noise`, and how often it validates.
+
+    The number of rounds must already be chosen.
+
+    Args:
+        patients: The number of training patients at the largest site.
+    """
+    if draft.is_private and _can_add_noise(draft, task):
+        private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
+        delta = min(private.delta, MOST_SCORE_DELTA)
+        epsilon = private.target_epsilon or gaussian_epsilon(_least_mu(draft, task, patients), delta)
+        if private.target_epsilon is None:
+            epsilon = math.floor(100 * epsilon) / 100
+        noise = ScoreNoise(epsilon=min(max(epsilon, SCORE_EPSILONS[0]), SCORE_EPSILONS[1]), delta=delta)
+        reason = "held-out patients do not train, so the ε of training can cover their scores too"
+        draft.choose("evaluation.noise", noise.model_dump(), reason)
+    if draft.get("evaluation.noise") is not None and draft.get("rounds.patience") is None:
+        reason = "each further validation would add noise to all of them"
+        draft.choose("evaluation.every", max(1, draft.get("rounds.count")), reason)
+
+
+def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
+    """Return a warning if a differentially private job will send its scores without noise, or else None.
+
+    The warning is given if the job's metric cannot take noise, or a site may be too old to add it.
+    """
+    task = plan.model.built_in_task
+    if task is None or plan.training.differential_privacy is None or plan.evaluation.noise:
+        return None
+    obstacle = capabilities.obstacle_to(Capability.SCORE_NOISE)
+    causes = [] if obstacle is None else [str(obstacle)]
+    metric = plan.evaluation.metric or task.default_metric
+    remedy = ""
+    if not can_have_noise(task, metric, tuple(plan.data.regions or ())):
+        causes.append(f"no noise can be added to {metric}")
+        remedy = f"set evaluation.metric to {task.default_metric}"
+    if not causes:
+        return None
+    statement = f"the scores leave without noise, so the job's ε does not cover them, because {', and '.join(causes)}"
+    return Advice(statement, remedy)
+
+
+def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:
+    """Return whether all gateways can add noise to scores, and the job has a trained model and a suitable metric."""
+    metric = metric_name(draft.get("evaluation.metric") or task.default_metric)
+    regions = tuple(Data.model_validate(draft.get("data")).regions or ())
+    is_trained = bool(draft.get("rounds.count") or draft.get("model.initial"))
+    return is_trained and can_have_noise(task, metric, regions) and draft.can_use(Capability.SCORE_NOISE)
+
+
+def _least_mu(draft: Draft, task: BuiltInTask, patients: int) -> float:
+    """Estimate the Gaussian-DP μ of training with a fixed noise multiplier at the largest site, where μ is smallest."""
+    training = Training.model_validate(draft.get("training"))
+    assert training.differential_privacy is not None
+    multiplier = training.differential_privacy.noise_multiplier
+    assert multiplier is not None
+    rounds: int = max(1, draft.get("rounds.count"))
+    if task.shares_noise or draft.has_probe:
+        return math.sqrt(rounds) / multiplier
+    steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
+    return min(1.0, training.batch_size / patients) * math.sqrt(steps * rounds) / multiplier

@@ -1,0 +1,103 @@
+"""What the effort `full` chooses, and what it leaves out for jobs and sites that cannot use it."""
+
+from fnmatch import fnmatchcase
+
+import pytest
+from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+
+from fedward_autoconfig import configure
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_operator.hub.planning import UnresolvableError
+from fedward_protocol.plan import Exclude
+
+CT = site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"])
+CARDIAC = site((216, 256, 10), (1.5, 1.5, 10))
+PICTURES = site((600, 400))
+PRIVATE = {"training": {"differentialPrivacy": {"noiseMultiplier": 1}}}
+
+
+def spec_for(data, **options):
+    return configure(named([data, data]), job_spec([data, data]), effort="full", **options).spec
+
+
+@pytest.mark.parametrize("data", [PICTURES, CARDIAC])
+def test_pictures_and_few_thick_slices_start_from_pretrained_weights(data):
+    network = plan_for(data, data).model.network
+    assert (network.name, network.pretrained) == ("MobileNetUNet", "timm/mobilenetv3_large_100.ra_in1k")
+    assert spec_for(data, has_sites_of_0_3=True)["model"]["network"]["pretrained"] == "timm/resnet18.a1_in1k"
+    assert spec_for(data, has_pretrained=False)["model"]["network"]["name"] == "DynUNet"
+    assert plan_for(data, data, **PRIVATE).model.network.name == "DynUNet"
+
+
+@pytest.mark.parametrize("data", [CT, site((512, 512, 90), (0.8, 0.8, 5)), site((140, 170, 140)), site()])
+def test_other_volumes_get_a_3d_network_with_deep_supervision(data):
+    plan = plan_for(data, data)
+    assert (plan.model.network.name, plan.model.network.args["deep_supervision"]) == ("DynUNet", True)
+    assert min(plan.training.patch) > 1
+    assert plan.training.augmentation.blur == 1
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        PRIVATE,
+        {"privacy": {"filters": [{"name": "svt"}]}},
+        {"model": {"network": {"name": "DynUNet", "args": {"deep_supervision": False}}}},
+        {"model": {"initial": {"job": "earlier"}}},
+        {"model": {"local": ["output_block.*"]}},
+        {"model": {"trainable": ["output_block.*"]}},
+        {"privacy": {"filters": [{"name": "exclude", "tensors": ["output_block.*"]}]}},
+    ],
+)
+def test_noise_other_weights_and_the_users_wish_rule_out_further_heads(given):
+    network = configure(named([CT]), job_spec([CT], **given), effort="full").spec["model"]["network"]
+    assert not network["args"].get("deep_supervision")
+    assert "deep_supr_num" not in network["args"]
+
+
+def test_patterns_that_name_the_further_heads_keep_them():
+    local = ["output_block.*", "deep_supervision_heads.*", "*.super_head.*"]
+    assert plan_for(CT, model={"local": local}).model.network.args["deep_supervision"]
+
+
+def test_a_local_output_layer_beside_shared_further_heads_is_refused():
+    network = {"name": "DynUNet", "args": {"deep_supervision": True}}
+    with pytest.raises(UnresolvableError, match=r"model.local.*add deep_supervision_heads\.\* and"):
+        plan_for(CT, model={"network": network, "local": ["output_block.*"]})
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(
+    ("pattern", "outputs"), [("output_block.*", ("weight", "bias")), ("output*.bias", ("bias",)), ("input_block.*", ())]
+)
+def test_a_hospital_that_excludes_the_output_layer_sends_no_further_heads(pattern, outputs):
+    from fedward_imaging.segmentation.networks import build_network
+
+    plan = plan_for(CT, model={"network": {"name": "DynUNet", "args": {"filters": [2] * 5}}})
+    names = build_network(plan).state_dict()
+    required = [Exclude(name="exclude", tensors=(pattern,))]
+
+    (rule,) = Allowance.of(plan, "north", min_cases=1, required_filters=required, limits=None, exports=()).filters
+
+    matches = [{name for name in names if fnmatchcase(name, each)} for each in rule.tensors]
+    assert all(matches), "the gateway refuses a pattern without a tensor"
+    heads = {name for name in names if "head" in name and name.endswith(outputs)}
+    assert len(heads) == 4 * len(outputs)
+    assert set().union(*matches[1:]) == heads
+
+
+def test_a_site_of_0_3_gets_neither_deep_supervision_nor_blur():
+    spec = spec_for(CT, has_sites_of_0_3=True)
+    assert "deep_supervision" not in spec["model"]["network"]["args"]
+    assert "blur" not in spec["training"]["augmentation"]
+
+
+@pytest.mark.parametrize(("sites", "momentum"), [(1, None), (2, 0.5), (4, 0.6)])
+def test_momentum_at_the_server_makes_up_for_dividing_the_steps(sites, momentum):
+    assert getattr(plan_for(*[CT] * sites).aggregation, "server_momentum", None) == momentum
+
+
+@pytest.mark.parametrize(("first", "rate"), [(32, 1e-3), (64, 1e-3), (8, 4e-3), (2, 5e-3)])
+def test_a_narrower_network_takes_larger_steps(first, rate):
+    network = {"name": "DynUNet", "args": {"filters": [first, 64, 64, 64]}}
+    assert plan_for(site(), model={"network": network}).training.optimizer.lr == pytest.approx(rate)

@@ -1,0 +1,100 @@
+"""The rules for many small sites, and for the two filters of Li et al."""
+
+import numpy as np
+import pytest
+from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+from tests.unit.autoconfig.segmentation.test_slices import lesion
+
+from fedward_autoconfig import ConfigurationError, configure
+from fedward_autoconfig.segmentation.rules import segmentation_cautions
+from fedward_autoconfig.spec.capabilities import Capabilities
+from fedward_node.trainer.alone import plan_without_federation
+from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.hub.planning import given_fields
+
+THIRTEEN = (24, 11, 7, 7, 6, 5, 5, 5, 4, 4, 3, 3, 3)
+
+
+def hospitals(sizes):
+    return [site((128, 128, 36), (1.9, 1.9, 4.6), cases=size, labels=[lesion(cases=size)]) for size in sizes]
+
+
+def quick(sizes, *filters, **given):
+    return plan_for(*hospitals(sizes), effort="quick", privacy={"filters": list(filters)}, **given)
+
+
+@pytest.mark.parametrize(
+    ("sizes", "scale", "rate"),
+    [
+        (THIRTEEN, 4, 0.004),
+        ((20,) * 5, 4, 0.004),
+        ((20,) * 4, None, 0.002),
+        ((400, *(3,) * 12), None, 0.002),
+        ((87,), None, 0.002),
+    ],
+)
+def test_only_many_sites_of_some_weight_get_larger_logits_and_steps(sizes, scale, rate):
+    plan = quick(sizes)
+    assert (plan.model.network.args.get("logit_scale"), plan.training.optimizer.lr) == (scale, rate)
+
+
+@pytest.mark.parametrize(("filters", "network"), [([], "MobileNetUNet"), ([{"name": "svt"}], "DynUNet")])
+def test_a_site_of_0_5_gets_no_setting_that_it_lacks(filters, network):
+    sites = hospitals(THIRTEEN)
+    given = job_spec(sites, privacy={"filters": filters})
+    spec = configure(named(sites), given, effort="quick", capabilities=Capabilities.of_sites(["0.5.0"])).spec
+    assert spec["model"]["network"]["name"] == network
+    assert list(Capabilities.of_sites(["0.5.0"]).conflicts(spec)) == []
+    assert spec["privacy"]["filters"] == filters
+
+
+@pytest.mark.parametrize("keep", [0.1, 0.4, 1])
+def test_the_server_restores_the_length_that_partial_sharing_takes_from_an_update(keep):
+    update = np.sort(np.abs(np.random.default_rng(0).normal(size=100_000)))
+    shortening = np.linalg.norm(update) / np.linalg.norm(update[-int(keep * update.size) :])
+    plan = quick(THIRTEEN, {"name": "percentile", "keep": keep})
+    assert plan.aggregation.server_learning_rate == pytest.approx(shortening, abs=0.05)
+
+
+@pytest.mark.parametrize("rule", [{"name": "percentile", "keep": 0}, {"name": "svt", "clip": 0}])
+def test_an_impossible_filter_is_refused_by_its_field(rule):
+    with pytest.raises(ConfigurationError, match=r"privacy\.filters"):
+        quick(THIRTEEN, rule)
+
+
+def test_the_sparse_vector_technique_keeps_the_pretrained_network_and_its_statistics():
+    plan = quick(THIRTEEN, {"name": "svt"})
+    assert (plan.model.network.name, plan.training.optimizer.name) == ("MobileNetUNet", "Muon")
+    changing = [plan.model.may_change(f"encoder.bn1.{each}") for each in ("weight", "bias", "running_var", "unit")]
+    assert changing == [True, True, False, False]
+    assert plan.training.update_rms > plan.privacy.filters[0].clip == 0.01
+
+
+def test_the_users_clip_is_kept_and_does_not_change_the_steps_of_the_model():
+    small, large = (quick(THIRTEEN, {"name": "svt", "keep": 0.4, "clip": clip}) for clip in (0.005, 0.5))
+    assert (small.privacy.filters[0].clip, large.privacy.filters[0].clip) == (0.005, 0.5)
+    assert large.training.update_rms == pytest.approx(100 * small.training.update_rms)
+    assert small.aggregation.server_learning_rate == pytest.approx(100 * large.aggregation.server_learning_rate)
+
+
+@pytest.mark.parametrize(("clip", "warnings"), [(0.01, 0), (1e-4, 1)])
+def test_a_clip_too_small_for_the_server_to_make_up_for_gets_a_warning(clip, warnings):
+    plan = quick(THIRTEEN, {"name": "svt", "clip": clip})
+    assert sum("clip" in each for each in segmentation_cautions(plan, hospitals(THIRTEEN))) == warnings
+
+
+@pytest.mark.parametrize(
+    ("aggregation", "network", "warnings"),
+    [({"secure": True, "algorithm": "FedAvgM"}, "MobileNetUNet", 0), ({"secure": True}, "DynUNet", 1)],
+)
+def test_a_secure_job_with_svt_keeps_the_pretrained_network_or_gets_a_warning(aggregation, network, warnings):
+    sites = hospitals(THIRTEEN)
+    parsed = given_fields(FederatedJobSpec.model_validate(job_spec(sites, aggregation=aggregation)))
+    plan = quick(THIRTEEN, {"name": "svt"}, aggregation=parsed["aggregation"])
+    assert (plan.aggregation.is_secure, plan.model.network.name) == (True, network)
+    assert sum("FedAvgM" in each for each in segmentation_cautions(plan, sites)) == warnings
+
+
+def test_a_site_that_trains_alone_takes_steps_of_their_own_size_that_fall_like_those_of_the_server():
+    alone = plan_without_federation(quick(THIRTEEN, {"name": "svt"})).training
+    assert (alone.update_rms, alone.optimizer.schedule) == (None, "polynomial")

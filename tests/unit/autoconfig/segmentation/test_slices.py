@@ -1,0 +1,253 @@
+"""When a pretrained 2D network and post-processing are chosen, and that a site of version 0.2 gets neither."""
+
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+from tests import releases
+from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+
+from fedward_autoconfig import ConfigurationError, configure
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.planning import configured, resolve
+from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
+from fedward_protocol.datasets.statistics import LabelStatistics
+
+
+def lesion(name="lesion", value=1, **changes):
+    return LabelStatistics(**{"name": name, "value": value, "cases": 40, "one_piece": True, "thickness": 40} | changes)
+
+
+THICK = site((256, 256, 24), (0.9, 0.9, 5), labels=[lesion()])
+PICTURES = site((600, 400), labels=[lesion(thickness=90)])
+RADIOGRAPHS = site((600, 400), (0.5, 0.5), labels=[lesion()])
+
+
+def quick(*sites, **given):
+    return plan_for(*sites, effort="quick", **given)
+
+
+def test_only_a_pretrained_mobilenet_gets_muon_and_with_it_fewer_steps():
+    many = site((600, 400), labels=[lesion(thickness=90)], cases=200)
+    muon = quick(many, many)
+    adamw = quick(many, many, training={"optimizer": {"name": "AdamW"}})
+    assert muon.training.optimizer.name == "Muon"
+    epochs = [plan.rounds.count * plan.training.local_epochs for plan in (muon, adamw)]
+    assert epochs[0] / epochs[1] == pytest.approx(5 / 8, abs=0.05)
+    for other in (
+        quick(many, many, model={"network": {"name": "MobileNetUNet"}}),
+        quick(many, many, training={"differentialPrivacy": {"noiseMultiplier": 1}}),
+        quick(site(), site()),
+    ):
+        assert other.training.optimizer.name == "AdamW"
+
+
+@pytest.mark.parametrize(("sites", "cases"), [(3, 400), (3, 500), (3, 5000), (6, 100), (8, 100), (10, 50), (20, 40)])
+def test_many_sites_or_cases_leave_enough_rounds_for_momentum(sites, cases):
+    plan = quick(*[site((512, 512), labels=[lesion(thickness=90)], cases=cases)] * sites)
+    assert plan.aggregation.algorithm == "FedAvgM"
+
+
+@pytest.mark.parametrize(
+    ("data", "axis"),
+    [(RADIOGRAPHS, None), (THICK, 2), (site((20, 300, 300), (4, 0.5, 0.5)), 0), (site((99, 30, 99), (1, 2, 1)), 1)],
+)
+def test_pictures_and_thick_slices_get_the_pretrained_network_and_whole_slices(data, axis):
+    plan = quick(data, data)
+    network = plan.model.network
+    assert (network.name, network.pretrained) == ("MobileNetUNet", "timm/mobilenetv3_large_100.ra_in1k")
+    assert network.args.get("slice_axis") == axis
+    coverage = np.multiply(plan.training.patch, plan.training.spacing) / data.extent
+    assert all(share == pytest.approx(1, abs=0.1) for index, share in enumerate(coverage) if index != axis)
+    assert axis is None or plan.training.patch[axis] == 1
+
+
+@pytest.mark.parametrize(
+    "data", [site((140, 170, 140)), site((512, 512, 300), (0.8, 0.8, 0.5)), site((128, 128, 80), (1.875, 1.875, 1.87))]
+)
+def test_large_volumes_get_axial_slices_whatever_their_spacing(data):
+    plan = quick(data)
+    assert (plan.model.network.name, plan.training.patch[2]) == ("MobileNetUNet", 1)
+
+
+def test_with_dp_sgd_pictures_get_a_linear_head_on_the_frozen_encoder():
+    plan = quick(PICTURES, PICTURES, training={"differentialPrivacy": {"noiseMultiplier": 1}})
+    assert plan.model.network.pretrained == "timm/resnet18.a1_in1k"
+    assert (plan.model.network.args["linear"], plan.model.trainable) == (True, ("head.*",))
+    assert plan.training.differential_privacy.noise_multiplier == 1
+
+
+@pytest.mark.parametrize(
+    ("data", "given"),
+    [
+        (site((64, 64, 48)), {}),
+        (site((40, 40, 10), (1, 1, 5)), {}),
+        (THICK, {"training": {"patch": [64, 64, 16]}}),
+        (THICK, {"training": {"spacing": [2, 2, 2]}}),
+        (THICK, {"training": {"differentialPrivacy": {"noiseMultiplier": 1}}}),
+        (site((64, 64, 48)), {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}),
+        (THICK, {"privacy": {"filters": [{"name": "gaussianNoise", "maxNorm": 1, "multiplier": 1}]}}),
+        (THICK, {"privacy": {"filters": [{"name": "exclude", "tensors": ["output_block.*"]}]}}),
+        (THICK, {"model": {"network": {"name": "DynUNet"}}}),
+    ],
+)
+def test_small_scans_noise_and_the_users_settings_keep_the_dynunet(data, given):
+    assert quick(data, **given).model.network.name == "DynUNet"
+
+
+def test_a_finer_spacing_within_the_slices_keeps_the_pretrained_network():
+    plan = quick(THICK, training={"spacing": [0.9, 0.9, 5]})
+    assert (plan.model.network.name, plan.training.spacing) == ("MobileNetUNet", (0.9, 0.9, 5))
+
+
+def test_a_3d_network_on_parts_of_scans_gets_context_augmentation_and_background():
+    brain = site((140, 170, 140))
+    training = quick(brain, model={"network": {"name": "DynUNet"}}).training
+    assert np.prod(np.multiply(training.patch, training.spacing) / brain.extent) > 1 / 6
+    assert (training.mirror, training.foreground_fraction) == ((0,), 0.33)
+    assert training.augmentation.rotation > 0 == quick(site()).training.augmentation.rotation
+
+
+def test_predictions_are_mirrored_only_if_training_crops_are():
+    assert quick(THICK).model.network.args["mirror_axis"] == 0
+    assert "mirror_axis" not in quick(site((600, 400), labels=["left lung"])).model.network.args
+
+
+def test_a_thin_label_keeps_a_finer_spacing():
+    vessels = site((600, 400), labels=[lesion(thickness=12)])
+    assert quick(vessels).training.spacing == pytest.approx((1.5, 1.5), rel=0.02)
+    assert min(quick(RADIOGRAPHS).training.spacing) > 1.5
+
+
+def test_pictures_without_a_spacing_are_resized_whatever_each_sites_resolution():
+    small = site((150, 100), labels=[lesion(thickness=22)])
+    training = quick(PICTURES, small).training
+    assert (training.resize, training.spacing) == (True, None)
+    assert training.patch[0] / training.patch[1] == pytest.approx(1.5, abs=0.15)
+
+
+@pytest.mark.parametrize("cases", [10, 500])
+def test_pictures_with_a_spacing_are_resized_beside_those_without(cases):
+    probe = site((600, 400), (0.08, 0.08), cases=cases, labels=[lesion(thickness=7)])
+    same = site((600, 400), cases=cases, labels=[lesion(thickness=7 / 0.08)])
+    assert quick(PICTURES, probe).training == quick(PICTURES, same).training
+
+
+def test_a_site_with_small_pictures_does_not_thin_the_labels_of_another():
+    small = site((64, 64), cases=90, labels=[lesion(thickness=9)])
+    training = quick(small, site((1024, 1024), cases=20, labels=[lesion(thickness=70)])).training
+    assert (training.resize, training.patch) == (True, (128, 128))
+
+
+def test_resized_pictures_keep_their_proportions():
+    wide = site((1500, 500), cases=90, labels=[lesion(thickness=100)])
+    assert quick(wide, site((150, 50), labels=[lesion(thickness=10)])).training.patch == (224, 80)
+
+
+@pytest.mark.parametrize(
+    ("other", "training"),
+    [
+        (site((600, 400), (0.5, 0.5), labels=[lesion(thickness=6)]), {}),
+        (site((600, 400), labels=[lesion(thickness=12)]), {}),
+        (site((600, 400), labels=[lesion(thickness=90)], cases=90, nonzero_fraction=0.5), {}),
+        (PICTURES, {"resize": False}),
+        (PICTURES, {"spacing": [2, 2]}),
+    ],
+    ids=["thin in millimetres", "thin label", "masked", "turned off", "given spacing"],
+)
+def test_other_pictures_keep_their_scale(other, training):
+    chosen = quick(PICTURES, other, training=training).training
+    assert not chosen.resize
+    assert chosen.spacing is not None
+
+
+def test_a_dynunet_gets_no_spacing_if_the_job_resizes():
+    plan = plan_for(PICTURES, model={"network": {"name": "DynUNet"}}, training={"resize": True})
+    assert (plan.model.network.name, plan.training.spacing) == ("DynUNet", None)
+
+
+def test_a_given_resnet_gets_a_patch_and_only_the_weights_that_the_job_names():
+    plan = plan_for(site((240, 240, 155)), model={"network": {"name": "ResNetUNet"}})
+    assert (plan.training.patch, plan.model.network.pretrained) == ((240, 240, 1), None)
+    with pytest.raises(ConfigurationError, match="multiple of 16"):
+        quick(PICTURES, model={"network": {"name": "ResNetUNet"}}, training={"patch": [100, 96]})
+
+
+@pytest.mark.parametrize(
+    ("labels", "expected"),
+    [
+        ([lesion(), lesion(cases=3)], ("lesion",)),
+        ([lesion(), lesion(cases=0, one_piece=None)], ("lesion",)),
+        ([lesion(), lesion(one_piece=False)], None),
+        ([lesion(), lesion(cases=None, one_piece=None)], None),
+        ([lesion(cases=9), lesion(cases=9)], None),
+    ],
+)
+def test_smaller_pieces_may_be_dropped_only_if_many_labels_show_that_there_are_none(labels, expected):
+    assert quick(*(site(labels=[label]) for label in labels)).training.largest_component == expected
+
+
+def test_a_region_of_two_labels_keeps_its_pieces():
+    kidneys = site(labels=[lesion("left"), lesion("right", 2)])
+    plan = quick(kidneys, data={"regions": {"both": ["left", "right"], "one": ["left"]}})
+    assert plan.training.largest_component == ("one",)
+
+
+@pytest.mark.parametrize("data", [THICK, PICTURES, site((512, 512, 300), cases=900)])
+def test_a_run_evaluates_at_least_five_trained_models(data):
+    plan = quick(data, data)
+    assert plan.rounds.count // plan.evaluation.every >= 5
+
+
+def hubs_plan(versions, **given):
+    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
+    spec = job_spec([THICK, THICK], **given)
+    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
+    job, _ = configured(FederatedJob.model_validate(document), named([THICK, THICK]), has_gpu=False, versions=versions)
+    return resolve(job, {"north": {}, "south": {}}, None, "example.org")
+
+
+def test_version_0_2_reads_todays_statistics_and_the_plan_for_its_sites():
+    code = """
+import sys
+from fedward_protocol.inspection import pack_statistics, unpack_statistics
+from fedward_protocol.plan import Plan
+print(Plan.parse(sys.argv[1].encode()).model.network.name, pack_statistics(unpack_statistics(sys.argv[2])))
+"""
+    arguments = [hubs_plan(["0.3.0", "0.2.0"]).canonical().decode(), pack_statistics(THICK)]
+    environment = releases.environment("e22cf7d8")
+    network, packed = subprocess.check_output([sys.executable, "-c", code, *arguments], env=environment).split()
+
+    assert network == b"DynUNet"
+    assert unpack_statistics(packed.decode()).labels == (lesion(one_piece=None, thickness=None),)
+    assert unpack_statistics(pack_statistics(THICK)) == THICK
+
+
+def test_version_0_3_reads_todays_statistics_and_the_plan_for_its_sites():
+    code = """
+import sys
+from fedward_protocol.datasets.inspection import unpack_statistics
+from fedward_protocol.plan import Plan
+print(Plan.parse(sys.argv[1].encode()).model.network.pretrained, unpack_statistics(sys.argv[2]).labels[0].thickness)
+"""
+    measured = site((256, 256, 24), labels=[lesion(kept_dice=(1, 0.9, 0.8, 0.7))])
+    arguments = [hubs_plan(["0.4.0", "0.3.0"]).canonical().decode(), pack_statistics(measured)]
+    printed = subprocess.check_output([sys.executable, "-c", code, *arguments], env=releases.environment("467c1fa3"))
+
+    assert printed.split() == [b"timm/resnet18.a1_in1k", b"40.0"]
+    assert unpack_statistics(pack_statistics(measured)) == measured
+
+
+def test_the_hub_chooses_newer_settings_only_if_it_can_tell_that_every_trainer_has_them():
+    assert hubs_plan(["0.4.0", "0.10.1"]).model.network.name == "MobileNetUNet"
+    assert hubs_plan(["0.3.0", "0.10.1"]).model.network.name == "ResNetUNet"
+    assert hubs_plan(["0.3.0", ""]).model.network.name == "DynUNet"
+    assert hubs_plan(["0.3.0"], image="registry.example.org/own:1").training.largest_component is None
+
+
+def test_slices_with_sided_labels_are_not_mirrored_for_that_reason():
+    sites = [site((256, 256, 30), (1, 1, 5), labels=["left kidney", "right kidney"])]
+    made = configure(named(sites), job_spec(sites), effort="quick")
+    (choice,) = (each for each in made.choices if each.field == "training.mirror")
+    assert (choice.value, choice.reason) == ([], "left-right mirroring could swap labels that belong to one side")

@@ -1,0 +1,104 @@
+"""The `fedward` command from the outside: exit codes, messages, and what `--help` imports."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from tests.unit.cli import runs
+from typer.testing import CliRunner
+
+from fedward_cli.main import app, main
+from fedward_node.gateway.audit_log.audit import AuditLog
+
+EXAMPLES = Path(__file__).parents[4] / "examples"
+
+
+def fedward(monkeypatch, *arguments):
+    """Run the command in this process; return its exit code."""
+    monkeypatch.setattr(sys, "argv", ["fedward", *map(str, arguments)])
+    with pytest.raises(SystemExit) as ended:
+        main()
+    return ended.value.code
+
+
+def test_help_imports_nothing_slow_and_lists_every_command():
+    slow = ("torch", "monai", "numpy", "grpc", "pydantic", "yaml", "cryptography", "kubernetes", "kopf", "jinja2")
+    code = f"import sys, fedward_cli.main; print([name for name in {slow!r} if name in sys.modules])"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout.strip() == "[]"
+
+    shown = CliRunner().invoke(app, ["--help"])
+    commands = ("run", "plan", "watch", "report", "track", "phantom", "audit", "invite", "approve", "doctor")
+    assert all(f" {command} " in shown.stdout for command in commands)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (("plan", "nowhere.yaml"), 2, "error: nowhere.yaml: No such file or directory"),
+        (("run",), 2, "error: name a job file, a training program or a bundle"),
+        (("report", "runs/nowhere"), 2, "error: runs/nowhere: there is no such folder"),
+        (("report", "."), 2, "error: .: is not the --out folder of a run"),
+        (("doctor",), 2, "needs kubectl on the PATH"),
+        (("audit", "verify", "."), 2, "contains 0 audit logs"),
+        (("run", "--rounds", "x"), 2, "Invalid value"),
+    ],
+)
+def test_bad_input_is_explained_on_stderr(arguments, code, message, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", "")
+
+    assert fedward(monkeypatch, *arguments) == code
+
+    output = capsys.readouterr()
+    assert (output.out, message in output.err) == ("", True), output.err
+
+
+def test_a_plan_is_printed_as_yaml(documents, monkeypatch, capsys):
+    monkeypatch.setattr("fedward_cli.local.plan.create_first_model", lambda plan, source: None)
+
+    assert fedward(monkeypatch, "plan", documents.path, "--set", "suspend=true") == 0
+
+    output = capsys.readouterr()
+    document = yaml.safe_load(output.out)
+    assert (document["plan"]["rounds"]["count"], document["plan"]["training"]["loss"]) == (3, "DiceFocal")
+    assert [each["name"] for each in document["sites"]["south"]["filters"]] == ["normClip"]
+    assert "a local run ignores spec.suspend" in output.err
+
+
+@pytest.mark.heavy
+@pytest.mark.torch
+def test_settings_without_effect_on_a_bundle_are_noted_and_left_out_of_its_plan(tmp_path, monkeypatch, capsys):
+    settings = ("--site", f"north={tmp_path}", "--set", "training.optimizer.lr=0.5", "--set", "training.localSteps=7")
+
+    assert fedward(monkeypatch, "plan", EXAMPLES / "bundle", *settings) == 0
+
+    output = capsys.readouterr()
+    training = yaml.safe_load(output.out)["plan"]["training"]
+    assert (training["localSteps"], {"optimizer", "patch", "loss"} & training.keys()) == (7, set())
+    assert output.err == "note: spec.training.optimizer has no effect; the bundle's configuration decides\n"
+
+
+def test_the_report_of_a_run_is_regenerated(tmp_path, monkeypatch):
+    assert fedward(monkeypatch, "report", runs.write(tmp_path, runs.result())) == 0
+    assert (tmp_path / "report.html").is_file()
+
+
+def test_an_altered_audit_log_is_found(tmp_path, monkeypatch, capsys):
+    for site in ("north", "south"):
+        with AuditLog(tmp_path / "audit" / site) as log:
+            log.append("released", {"nbytes": 5})
+    (tmp_path / "metrics.jsonl").touch()
+    assert fedward(monkeypatch, "audit", "verify", tmp_path) == 0
+
+    path = next((tmp_path / "audit" / "south").glob("*.jsonl"))
+    path.write_bytes(path.read_bytes().replace(b"released", b"returned"))
+
+    assert fedward(monkeypatch, "audit", "verify", tmp_path) == 1
+    output = capsys.readouterr()
+    assert "north: intact" in output.out
+    assert "south: NOT intact" in output.err
+    head = "1" * 64
+    assert fedward(monkeypatch, "audit", "verify", tmp_path / "audit" / "north", "--head", head) == 1

@@ -1,0 +1,194 @@
+"""`fedward run` and `fedward predict` on machines with an old card, a full card, or no internet."""
+
+import json
+import socket
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.cli import trained_models as models
+from tests.unit.cli.planning.test_automatic import start
+from tests.unit.imaging.survey import sites
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_cli.errors import InputError
+from fedward_cli.jobs import machine
+from fedward_cli.jobs.automatic import configure_job, sourceless_spec
+from fedward_cli.jobs.duration import announce_duration
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.devices import announcement
+
+GIB = 2**30
+
+
+@pytest.fixture
+def install_cards(monkeypatch):
+    """Return a function that gives the machine cards with so many free bytes; a card with 0 fails its check."""
+
+    def forget():
+        machine._examine.cache_clear()
+        machine.gpus.cache_clear()
+
+    def install(sizes):
+        cards = [{"card": "Tesla T4", "precision": "float16"} if size else {} for size in sizes]
+        report = json.dumps({"sizes": sizes, "cards": cards, "problem": None if all(sizes) else "no kernel image"})
+        monkeypatch.delenv(machine.VISIBLE_GPUS, raising=False)
+        monkeypatch.setattr(machine, "_DRIVERS", ["/dev/null"])
+        monkeypatch.setattr(machine, "_EXAMINE", f"print({report!r})")
+        forget()
+
+    yield install
+    forget()
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(
+    ("free", "effort", "visible", "warns"),
+    [
+        ([8 * GIB], None, "0", False),
+        ([8 * GIB], "quick", "0", False),
+        ([0, 8 * GIB], None, "1", True),
+        ([GIB // 2, 8 * GIB], None, "1", False),
+        ([0], None, "", True),
+        ([GIB // 2], None, "", True),
+        ([7 * GIB // 8], "quick", "", True),
+    ],
+)
+def test_only_a_usable_card_selects_the_long_training(free, effort, visible, warns, install_cards, tmp_path):
+    install_cards(free)
+    sites.site(tmp_path / "north")
+    settings = ["rounds.count=1000", "training.localSteps=90", *([f"model.auto.effort={effort}"] if effort else [])]
+    job = configure_job(load_job(None, settings, {"north": tmp_path / "north"}, spec=sourceless_spec()), print)
+    plan = job.plan()
+    lines = []
+
+    announce_duration(job, plan, lines.append)
+
+    is_full = bool(visible) and effort is None
+    assert (plan.model.network.args["filters"][0] == 32) == is_full
+    assert ["5 hours" in line and "--effort quick" in line for line in lines] == [True] * is_full
+    assert machine.visible_gpus(plan) == {"north": visible}
+    assert bool(machine.gpu_warning() or machine.gpu_shortage(plan)) == warns
+
+
+@pytest.mark.heavy
+@pytest.mark.torch
+def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(install_cards, tmp_path):
+    install_cards([GIB])
+    for number, pixels in enumerate(np.random.default_rng(0).integers(256, size=(20, 32, 32), dtype=np.uint8)):
+        folder = tmp_path / ("benign", "malignant")[number % 2]
+        folder.mkdir(exist_ok=True)
+        Image.fromarray(pixels).save(folder / f"case{number}.png")
+    lines = []
+
+    def configure(*settings):
+        given = load_job(
+            None,
+            ["model.task=classification", "data.targets=[{name: class}]", *settings],
+            {"north": tmp_path},
+            spec=sourceless_spec(),
+        )
+        return configure_job(given, lines.append)
+
+    assert configure().job.spec == configure("model.auto.effort=quick").job.spec
+    assert sum("the effort is quick" in line for line in lines) == 1
+    with pytest.raises(InputError, match="fits the memory"):
+        configure("model.auto.effort=full")
+
+
+@pytest.mark.heavy
+def test_a_saved_job_does_not_depend_on_this_machines_card(install_cards, command, tmp_path):
+    sites.site(tmp_path / "north")
+
+    def saved(free, *options):
+        install_cards(free)
+        command("run", f"--site=north={tmp_path}/north", *options, "--save", tmp_path / "job.yaml")
+        return (tmp_path / "job.yaml").read_text()
+
+    assert saved([8 * GIB]) == saved([])
+    assert saved([GIB], "--effort=full") == saved([], "--effort=full")
+
+
+def test_only_sites_that_share_a_card_are_held_to_a_part_of_it(install_cards):
+    install_cards([6 * GIB, 8 * GIB])
+    plan = models.organ_plan().model_copy(update={"sites": ("a", "b", "c")})
+    shared = {"CUDA_VISIBLE_DEVICES": "0,1", "FEDWARD_GPU_MEMORY_BYTES": str(5 * GIB // 2)}
+    assert machine.gpu_variables(plan) == {"a": shared, "b": {"CUDA_VISIBLE_DEVICES": "1,0"}, "c": shared}
+    assert "2.5 GiB" in announcement(plan)
+
+
+@pytest.mark.parametrize(
+    ("free", "training", "expected"),
+    [
+        ([], {}, "CPU in float32"),
+        ([GIB // 2], {}, "CPU in float32"),
+        ([8 * GIB], {}, "Tesla T4 in float16"),
+        ([8 * GIB], {"amp": False}, "Tesla T4 in float32"),
+        ([8 * GIB], {"differentialPrivacy": {"noiseMultiplier": 2}}, "Tesla T4 in float32"),
+    ],
+)
+def test_a_run_names_its_device_and_precision(free, training, expected, install_cards):
+    install_cards(free)
+    assert expected in announcement(models.organ_plan(**training))
+
+
+def test_each_site_leaves_room_for_its_cuda_context():
+    cards = [machine.Gpu("0", 6 * GIB + 1000)]
+    assert [machine.memory_share(cards, count) / GIB for count in (1, 4, 20)] == [5.5, 1, 0]
+
+
+@pytest.mark.torch
+def test_predict_uses_the_cpu_if_the_card_fails_its_check(tmp_path, monkeypatch, capsys):
+    import torch
+
+    if torch.cuda.is_available():
+        pytest.skip("needs a machine without a GPU")
+    plan = models.organ_plan(values=models.VALUES)
+    run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
+    scans = models.organ_dataset(tmp_path / "data") / "imagesTr"
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
+
+    assert models.predict(run, scans, "--out", tmp_path / "out") == 0
+    assert capsys.readouterr().err.count("warning: predicting on the CPU") == 1
+
+
+@pytest.mark.torch
+def test_a_prediction_that_exhausts_the_card_is_repeated_on_the_cpu():
+    import torch
+
+    from fedward_imaging.training.prediction_device import PredictionDevice
+
+    warnings = []
+    device = PredictionDevice(warnings.append)
+    device.current = torch.device("meta")
+
+    def compute():
+        if device.current.type != "cpu":
+            raise torch.OutOfMemoryError
+        return "result"
+
+    assert [device.run(torch.nn.Identity(), compute) for _ in range(2)] == ["result"] * 2
+    assert len(warnings) == 1
+
+
+@pytest.mark.torch
+def test_a_server_that_never_answers_gets_one_request(tmp_path, monkeypatch, capsys):
+    from huggingface_hub import constants
+
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        monkeypatch.delenv("FEDWARD_PRETRAINED", raising=False)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", address + "/{repo_id}/{revision}/{filename}")
+        monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
+        monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+        monkeypatch.setattr(constants, "HF_HUB_ETAG_TIMEOUT", 0.2)
+
+        assert start(tmp_path).plan.model.network.pretrained is None
+
+        silent.accept()[0].close()
+        silent.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            silent.accept()
+    assert "set FEDWARD_PRETRAINED" in capsys.readouterr().out

@@ -1,0 +1,83 @@
+"""A local run takes over the cohorts of the runs that trained its first model."""
+
+import json
+import shutil
+from datetime import UTC, datetime
+
+import pytest
+from tests.unit.autoconfig.test_inheritance import PICTURES, planned
+from tests.unit.node.factories import Audit
+from tests.unit.protocol.test_job_token import job_token
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.trained_model import lineage_of
+from fedward_cli.local.ancestry import adopt_cohorts
+from fedward_cli.local.cohorts import ensure_key, key_file
+from fedward_cli.local.erasure import erase_departed
+from fedward_cli.study.patients import in_run
+from fedward_node.gateway.storage.cohorts import Cohorts, CohortStore
+from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
+from fedward_protocol.plan import JobIdentity
+
+SCAN = "a" * 16
+
+
+def begin(out, site, data, parent=None, *, records_ancestors=True):
+    folder = Folder(out)
+    folder.make()
+    job = JobIdentity(name=out.name, namespace="default", uid=f"uid-of-{out.name}")
+    ancestors = lineage_of(parent.model) if parent and records_ancestors else ()
+    plan = planned(PICTURES)[0].model_copy(update={"job": job, "sites": (site,), "ancestors": ancestors})
+    folder.plan.write_bytes(plan.canonical())
+    folder.attempt.write_text(json.dumps({"data": {site: data}}))
+    if parent:
+        folder.weights.symlink_to(parent.model)
+    ensure_key(folder)
+    adopt_cohorts(folder, plan)
+    return folder
+
+
+async def inherited(folder):
+    plan = folder.read_plan()
+    cohorts = Cohorts(folder.gateway(plan.sites[0]), Audit())
+    token = job_token(job=plan.job, dataset=plan.data.dataset)
+    return (await cohorts.read(token, "e" * 64, [each.job.uid for each in plan.ancestors])).earlier
+
+
+@pytest.fixture
+def first(tmp_path):
+    folder = begin(tmp_path / "first", "north", "/data/north")
+    plan, key = folder.read_plan(), key_file(folder).read_bytes()
+    store = CohortStore(folder.gateway("north"))
+    store.write_record(CohortRecord(job=plan.job, dataset=plan.data.dataset, fixed_at=datetime.now(UTC)))
+    member = Member(pseudonym(key, "scan7"), pseudonym(key, "patient7"), "training", SCAN)
+    store.write_cohort(plan.job.uid, Cohort(key_id(key), (member,)))
+    return folder
+
+
+@pytest.mark.parametrize("records_ancestors", [True, False])
+@pytest.mark.parametrize(
+    ("site", "data", "by_name"),
+    [("north", "/data/north", True), ("renamed", "/data/north", True), ("north", "/data/new", False)],
+)
+async def test_a_site_that_skipped_a_job_recognises_its_patients(
+    first, tmp_path, site, data, by_name, records_ancestors
+):
+    second = begin(tmp_path / "second", "south", "/data/south", first, records_ancestors=records_ancestors)
+    third = begin(tmp_path / "third", site, data, second)
+
+    (member,) = await inherited(third)
+
+    assert (member.part, member.image, bool(member.patient)) == ("training", SCAN, by_name)
+    assert [each.sites for each in third.read_plan().ancestors] == [("south",), ("north",)]
+    assert await inherited(second) == ()
+
+
+async def test_the_record_of_use_outlives_the_earlier_folder_and_its_fingerprints_do_not(first, tmp_path):
+    second = begin(tmp_path / "second", "north", "/data/north", first)
+    await inherited(second)
+    erase_departed(second)
+    shutil.rmtree(first.out)
+
+    assert "north: default/second continues a model that they trained" in in_run("patient7", second.out)
+    assert not any(SCAN in path.read_text() for path in second.out.rglob("*.json"))

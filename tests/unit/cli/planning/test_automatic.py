@@ -1,0 +1,252 @@
+"""Jobs that are configured from the sites' data."""
+
+import numpy as np
+import pytest
+from tests.unit.cli import runs
+from tests.unit.cli.models.test_models import keep
+from tests.unit.cli.scans import LABELS, write_site
+from tests.unit.imaging.segmentation.factories import published
+from tests.unit.imaging.survey import sites
+from tests.unit.imaging.survey.test_mask_faults import ball, ct
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.automatic import configure_job, sourceless_spec
+from fedward_cli.jobs.findings import in_brief
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.local.attempts import begin
+from fedward_cli.local.plan import caveats, notes
+from fedward_cli.local.preparation import estimated_preparation
+from fedward_cli.records import WARNINGS, Warnings, write_record
+from fedward_cli.report.findings import findings_of
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import Subject
+from fedward_operator.api.job import Resources
+from fedward_protocol.plan import Training
+from fedward_protocol.pretrained import RESNET_18
+
+
+def start(tmp_path, *overrides):
+    folder = Folder(tmp_path / "out")
+    folder.make()
+    job = load_job(None, overrides, {"north": tmp_path / "north"}, spec=sourceless_spec(folder.out))
+    return begin(folder, configure_job(job, print, folder.out))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_a_saved_job_is_explicit_and_keeps_what_the_user_set(encoding, tmp_path, command):
+    site = write_site(tmp_path / "north", encoding=encoding)
+
+    command("run", site, "--rounds=7", "--set=training.batchSize=1", "--save", tmp_path / "job.yaml")
+
+    plan = load_job(tmp_path / "job.yaml").plan()
+    assert (plan.rounds.count, plan.training.batch_size, plan.training.patch) == (7, 1, (16, 16, 16))
+    assert {each.region: each.value for each in plan.data.label_values} == LABELS
+    assert str(tmp_path) not in (tmp_path / "job.yaml").read_text()
+
+
+@pytest.mark.heavy
+def test_effort_sets_the_length_of_automatic_jobs_only(tmp_path, command, documents):
+    site = write_site(tmp_path / "north")
+    for effort in ("quick", "full"):
+        command("run", site, "--effort", effort, "--save", tmp_path / effort)
+    assert load_job(tmp_path / "quick").plan().rounds.count < load_job(tmp_path / "full").plan().rounds.count
+    assert "model.auto" in command("plan", documents.path, "--effort=full", code=2).err
+
+
+def test_the_plan_estimates_the_preparation_of_large_scans_and_warns_of_too_little_memory(tmp_path):
+    sites.site(tmp_path / "north")
+    settings = ["training.spacing=[1, 1, 1]", "resources.memory=1Gi"]
+    job = configure_job(load_job(None, settings, {"north": tmp_path / "north"}, spec=sourceless_spec()), print)
+    assert not any("memory" in line for line in caveats(job))
+
+    statistics = job.site_data.statistics
+    statistics["north"] = statistics["north"].model_copy(update={"cases": 100, "extent": (500, 500, 400)})
+    estimate = estimated_preparation(job, job.plan())["north"]
+    assert estimate["disk"] == "50.0 GB"  # 10¹⁰ voxels of 4 bytes, and their labels
+    assert 2 < float(estimate["leastMemory"].removesuffix(" GiB")) < 4
+    assert any("north: its scans need about" in line and "resources.memory is 1Gi" in line for line in caveats(job))
+
+
+def test_a_resumed_run_keeps_its_plan_although_the_data_have_changed(tmp_path):
+    write_site(tmp_path / "north")
+    first = start(tmp_path)
+    write_site(tmp_path / "north", spacing=(2, 2, 2))
+
+    second = start(tmp_path, "backoffLimit=9")
+
+    assert (second.number, second.plan.digest()) == (2, first.plan.digest())
+    with pytest.raises(InputError, match=r"training\.batchSize: was \d+, is 13"):
+        start(tmp_path, "training.batchSize=13")
+
+
+def test_a_site_without_data_is_named(tmp_path, command):
+    (tmp_path / "empty").mkdir()
+    output = command("plan", write_site(tmp_path / "north"), f"--site=south={tmp_path / 'empty'}", code=2)
+    assert "south: DatasetEmpty" in output.err
+
+
+def test_an_automatic_job_for_a_hub_is_left_to_the_hub(good, write, command):
+    path = write(good.split("---")[0].replace("network: {name: UNet}", "auto: {}"))
+    assert "auto: {}" in command("plan", path).out
+
+
+def test_different_spacings_are_reported_unless_the_job_resamples(tmp_path):
+    write_site(tmp_path / "north")
+    write_site(tmp_path / "south", spacing=(1, 1, 5))
+
+    found = survey_sites(load_job(None, (), {site: tmp_path / site for site in ("north", "south")}), print)
+
+    assert [each.warning.code for each in found.unsolved(Training())] == ["SpacingDiffers"]
+    assert found.unsolved(Training(spacing=(1, 1, 1))) == []
+
+
+def test_only_resizing_deals_with_pictures_of_which_some_have_no_spacing(tmp_path):
+    for site, step in (("north", 1), ("south", 0.1)):
+        sites.site(tmp_path / site, mask=sites.liver().max(axis=2, keepdims=True), spacing=(step, step, 1))
+
+    found = survey_sites(load_job(None, (), {site: tmp_path / site for site in ("north", "south")}), print)
+
+    (finding,) = found.unsolved(Training(spacing=(1, 1), patch=(64, 64)))
+    assert "UnitsDiffer: the pictures at north have no spacing" in str(finding)
+    assert found.unsolved(Training(resize=True, patch=(64, 64))) == []
+
+
+def test_a_note_names_the_limit_that_all_scores_need(documents):
+    regions = [f"data.regions.organ{number}=[organ{number}]" for number in range(117)]
+    (note,) = notes(load_job(documents.path, regions))
+    assert note.endswith("set evaluation.maxMetrics to 236")
+    assert notes(load_job(documents.path, [*regions, "evaluation.maxMetrics=236"])) == []
+
+
+def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+
+    network = start(tmp_path).plan.model.network
+
+    assert (network.name, network.pretrained) == ("ResNetUNet", None)
+    assert "training starts from random weights" in capsys.readouterr().out
+    assert "TrainedWithoutWeights" in {each.code for each in findings_of(runs.result(), tmp_path / "out")}
+
+
+@pytest.mark.heavy
+def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(tmp_path, monkeypatch, capsys):
+    copy = tmp_path / "weights" / RESNET_18.name / "model.safetensors"
+    copy.parent.mkdir(parents=True)
+    copy.symlink_to(published(RESNET_18))
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "weights"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+
+    assert start(tmp_path).plan.model.network.pretrained == RESNET_18.name
+    assert "training uses a ResNetUNet" in capsys.readouterr().out
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("available", [None, RESNET_18])
+def test_missing_weights_change_the_network_and_nothing_that_it_does_not_affect(available, tmp_path, monkeypatch):
+    if available:
+        copy = tmp_path / "weights" / available.name / "model.safetensors"
+        copy.parent.mkdir(parents=True)
+        copy.symlink_to(published(available))
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "weights"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver()[:, :, 8], (4, 4)))
+
+    plan = start(tmp_path, "training.pictureSize=[96, 96]", "training.optimizer.name=Muon").plan
+
+    assert (plan.model.network.name, plan.model.network.pretrained) == ("ResNetUNet", available and available.name)
+    assert (plan.training.resized_shape, plan.training.optimizer.name) == ((96, 96), "Muon")
+
+
+@pytest.mark.heavy
+@pytest.mark.torch
+def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    first = start(tmp_path, "model.network.name=MobileNetUNet").plan
+    weights = agent.create_model(first, tmp_path)
+
+    job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
+
+    assert configure_job(job, print).plan().model.network == first.model.network
+
+
+@pytest.mark.heavy
+def test_a_job_continues_from_a_hospitals_copy_with_its_preparation_and_offline(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    job = load_job(None, ["training.spacing=[1.25, 1.25, 5]"], {"north": tmp_path / "north"}, spec=sourceless_spec())
+    first = configure_job(job, print).plan()
+    keep(tmp_path, first)
+    (weights,) = tmp_path.glob("models/*/model.safetensors")
+
+    plan = start(tmp_path, f"model.initial.file={weights}").plan
+
+    assert plan.model.network == first.model.network
+    assert (plan.model.network.name, plan.training.spacing) == ("MobileNetUNet", (1.25, 1.25, 5))
+    assert "random weights" not in capsys.readouterr().out
+
+
+def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
+    sites.site(tmp_path / "north")
+
+    def cautions(step):
+        settings = [f"training.spacing=[{step}, {step}, 1]"]
+        return configure_job(
+            load_job(None, settings, {"north": tmp_path / "north"}, spec=sourceless_spec()), print
+        ).cautions()
+
+    assert cautions(1) == []
+    assert "even the true masks keep only a Dice of about 0.00 for liver, 0.00 for tumour" in cautions(8)[0]
+
+
+@pytest.mark.heavy
+@pytest.mark.torch
+def test_a_job_continues_from_the_network_that_an_automatic_job_delivered(tmp_path, monkeypatch):
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    first = start(tmp_path).plan
+    weights = agent.create_model(first, tmp_path)
+
+    job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
+
+    assert configure_job(job, print).plan().model.network == first.model.network
+
+
+def test_copied_channels_are_one_finding_although_the_sites_have_copied_different_ones(tmp_path):
+    names = {"north": ["t1n", "t2f", "t2w"], "south": ["t2w", "t2f", "t1n"]}
+    copies = {"north": {"00": "t2f"}, "south": {"00": "t2f", "01": "t2w"}}
+    for site, channels in names.items():
+        for case in ("00", "01", "02", "03"):
+            for index, name in enumerate(channels):
+                source = "t1n" if copies[site].get(case) == name else name
+                scan = ct(f"{site} {case} {source}", ball(case)) + 1000
+                sites.save(tmp_path / site / f"imagesTr/{case}_000{index}.nii", scan)
+            sites.save(tmp_path / site / f"labelsTr/{case}.nii", ball(case))
+        sites.describe(tmp_path / site, channel_names=channels, labels={"ball": 1})
+    job = load_job(None, (), {site: tmp_path / site for site in names}, spec=sourceless_spec(tmp_path / "out"))
+    found = [each for each in survey_sites(job, print).findings if each.warning.code == "ChannelCopied"]
+    write_record(tmp_path / WARNINGS, Warnings(warnings=[each.warning for each in found]))
+
+    (finding,) = [each for each in findings_of(runs.result(), tmp_path) if each.code == "ChannelCopied"]
+    (line,) = in_brief(found)
+
+    assert finding.sites == ("north", "south")
+    for text in (finding.message, line):
+        assert [text.count(each) for each in ("t1n and t2f", "t1n and t2w", "same image")] == [1, 1, 2]
+
+
+def test_plan_and_review_name_a_required_filter_that_works_against_the_job(good, write):
+    path = write(good.replace("{name: normClip, maxNorm: 5}", "{name: svt}"))
+    for site in ("north", "south"):
+        (path.parent / "data" / site).mkdir(parents=True)
+    job = load_job(path)
+
+    def is_named(line):
+        return "requiredFilters add svt" in line
+
+    assert [line.split(": ")[1] for line in filter(is_named, caveats(job))] == ["south"]
+    for site, rules in job.policies.items():
+        found = review(Subject(job.plan(), site, rules.spec, None, Resources(), "waits for your approval"))
+        assert any(map(is_named, found.warnings)) == (site == "south")

@@ -1,0 +1,140 @@
+"""A classifier that starts from another one reads its outputs as that one did."""
+
+import json
+
+import numpy as np
+import pytest
+import yaml
+from tests.unit.autoconfig.classification.test_classification import hospital, plan_for
+
+from fedward.initial import load_initial
+from fedward_cli.errors import InputError
+from fedward_cli.folders.bundles import WEIGHTS, write_files
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.request import Request
+from fedward_imaging.classification import exact_fit, head
+from fedward_imaging.training.description import DESCRIPTION, describe
+from fedward_protocol.plan import Target, Training
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import write_tensors
+
+CLASSES = ("malignant", "benign")
+
+
+@pytest.fixture(params=["run", "bundle"])
+def weights(request, tmp_path):
+    plan = plan_for(hospital(), data={"targets": [{"name": "diagnosis", "classes": CLASSES}]})
+    if request.param == "run":
+        write_files(tmp_path, {"run/plan.json": plan.canonical().decode(), "model.safetensors": ""})
+        return tmp_path / "model.safetensors"
+    write_files(tmp_path, {DESCRIPTION: describe(plan, None).model_dump_json(by_alias=True), WEIGHTS: ""})
+    return tmp_path / WEIGHTS
+
+
+def classes_after(weights, target, rounds):
+    overrides = [f"model.initial.file={weights}", f"rounds.count={rounds}"]
+    job = Request(None, [f"north={weights.parent}"], targets=[target], overrides=overrides).job().job
+    # The automatic configuration receives only the fields that are set.
+    return job.spec.model_dump(exclude_unset=True)["data"]["targets"][0].get("classes")
+
+
+def test_classes_that_are_left_out_are_those_of_the_earlier_model(weights):
+    assert classes_after(weights, "Diagnosis", 0) == CLASSES
+
+
+@pytest.mark.parametrize(
+    ("target", "rounds"), [("diagnosis=benign,malignant", 0), ("diagnosis=benign,malignant", 20), ("grade", 0)]
+)
+def test_a_job_that_would_misread_the_earlier_model_is_refused(weights, target, rounds):
+    with pytest.raises(InputError, match=r"predicts diagnosis: malignant or benign \(positive\)"):
+        classes_after(weights, target, rounds)
+
+
+def test_a_job_that_trains_may_have_another_target(weights):
+    assert classes_after(weights, "grade=low,high", 20) == ("low", "high")
+
+
+def test_weights_without_a_description_are_not_checked(tmp_path):
+    (tmp_path / "model.safetensors").touch()
+    assert classes_after(tmp_path / "model.safetensors", "diagnosis", 0) is None
+
+
+def test_a_linear_head_starts_from_its_bundle_which_has_the_backbone_and_no_solver(tmp_path):
+    trained = head.first_head(4, 1) | {head.SQUARES: np.ones(4, np.float32), head.WEIGHT: np.ones((1, 4), np.float32)}
+    write_tensors(tmp_path / "bundled.safetensors", trained | {"embeddings.cls_token": np.ones(3, np.float32)})
+    plan = plan_for(hospital()).model_dump(mode="json", by_alias=True)
+    first = exact_fit.first_tensors(4, 1)
+
+    load_initial(first, tmp_path / "bundled.safetensors", plan)
+
+    assert first[head.WEIGHT].tolist() == [[1, 1, 1, 1]]
+    with pytest.raises(RefusedError, match="another classifier"):  # a private head scales its features differently
+        load_initial(head.first_head(4, 1), tmp_path / "bundled.safetensors", plan)
+
+
+def explicit_job(weights, *overrides):
+    spec = {"model": {"network": {}}, "data": {"dataset": "data"}, "rounds": {"count": 0}}
+    return load_job(None, [f"model.initial.file={weights}", *overrides], {"north": weights.parent}, spec=spec)
+
+
+def test_a_local_job_is_asked_for_the_direction_of_an_unknown_metric(tmp_path):
+    spec = {"model": {"network": {}}, "data": {"dataset": "data"}, "rounds": {"count": 2}}
+    (warning,) = load_job(None, ["evaluation.metric=gap"], {"north": tmp_path}, spec=spec).cautions()
+    assert "evaluation.direction" in warning
+
+
+def test_a_saved_job_states_what_it_inherits_because_a_hub_cannot_read_the_description(weights):
+    (saved,) = yaml.safe_load_all(explicit_job(weights).manifest())
+
+    assert saved["metadata"]["name"] == "classification"
+    assert saved["spec"]["data"]["modalities"] == ["image"]
+    assert saved["spec"]["training"]["normalization"][0]["upper"] == 255
+
+
+def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(weights):
+    settings = [
+        "data.targets=[{name: diagnosis}]",
+        "model.network={name: DINOv2, pretrained: facebook/dinov2-small, args: {trained_blocks: 0}}",
+        "training={patch: [224, 224], penalties: [0.1]}",
+        "data.modalities=[image]",
+    ]
+    job = explicit_job(weights, *settings)
+    plan = job.plan()
+    data = plan.data.model_copy(update={"targets": (Target(name="diagnosis", classes=CLASSES),)})
+    begun = plan.model_copy(update={"data": data, "training": Training(patch=(224, 224), penalties=(0.1,))})
+
+    assert job.plan_to_resume(begun) == begun != plan
+    assert job.cautions(begun)[0].startswith("training.normalization of image is nonzero, but model.initial has")
+
+
+@pytest.mark.parametrize("weights", ["run"], indirect=True)
+@pytest.mark.parametrize(
+    ("setting", "warnings"),
+    [("seed=0", 0), ("seed=3", 1), ("data.testFraction=0.2", 1), ("data.splitSeed=0", 0), ("data.splitSeed=3", 1)],
+)
+def test_another_split_than_that_of_the_earlier_run_gets_a_warning(weights, setting, warnings):
+    assert sum("may have trained it" in each for each in explicit_job(weights, setting).cautions()) == warnings
+
+
+@pytest.mark.parametrize("weights", ["run"], indirect=True)
+@pytest.mark.parametrize("file", ["model.safetensors", f"bundle/{WEIGHTS}"])
+@pytest.mark.parametrize("program", [None, "train.py"])
+def test_a_site_that_trained_the_earlier_model_is_not_external_under_any_name(weights, file, program):
+    out = weights.parent
+    files = dict.fromkeys([file, "trained/scan", "other/scan", "new/scan"], "")
+    attempt = json.dumps({"data": {"north": str(out / "trained")}})
+    write_files(out, files | {"run/attempt.json": attempt, "code/train.py": "fedward.connect()"})
+
+    def external_sites(site, folder):
+        request = Request(
+            program and out / "code" / program,
+            [f"west={out / 'other'}"],
+            external_sites=[f"{site}={out / folder}"],
+            overrides=[f"model.initial.file={out / file}", "rounds.count=0"],
+        )
+        return request.job().job.spec.evaluation.external_sites
+
+    assert external_sites("east", "new") == ("east",)
+    for site, folder in [("north", "new"), ("east", "trained")]:
+        with pytest.raises(InputError, match=f"{site} trained model.initial"):
+            external_sites(site, folder)

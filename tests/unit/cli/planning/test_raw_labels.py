@@ -1,0 +1,44 @@
+"""Bundles, and programs that open the masks themselves, need the same label values at all sites."""
+
+import json
+from pathlib import Path
+
+import pytest
+from tests.process.in_process import fedward
+
+from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
+from fedward_cli.local.request import Request
+
+BUNDLE = Path(__file__).parents[4] / "examples/bundle"
+NORTH = {"background": 0, "liver": 1, "spleen": 2}
+SWAPPED = {"0": "background", "1": "Spleen", "2": "Liver"}
+
+
+def sites(root, south):
+    for name, labels in (("north", NORTH), ("south", south)):
+        (root / "sites" / name).mkdir(parents=True)
+        (root / "sites" / name / "dataset.json").write_text(json.dumps({"labels": labels}))
+    return root / "sites"
+
+
+@pytest.mark.parametrize("south", [SWAPPED, {"background": 1, "liver": 0, "spleen": 2}, {"spleen": 1}])
+def test_a_bundle_does_not_begin_on_contradictory_labels(tmp_path, south):
+    printed = fedward("run", BUNDLE, "--site", sites(tmp_path, south), "--out", tmp_path / "out", code=2)
+    assert "LabelValuesDiffer" in printed
+    assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.parametrize(("south", "warnings"), [(NORTH, 0), ({"Leber": 1, "Milz": 2}, 0), ({"liver": 255}, 1)])
+def test_a_bundle_may_begin_if_no_label_takes_the_value_of_another(tmp_path, south, warnings):
+    job = Request(BUNDLE, sites(tmp_path, south)).job()
+    check_bundle_labels(job)
+    assert len(list(raw_label_findings(job))) == warnings
+
+
+@pytest.mark.parametrize(("reading", "warnings"), [("cases()", 0), ("data.glob('*')", 1)])
+def test_a_program_is_warned_if_it_reads_the_masks_itself(tmp_path, reading, warnings):
+    program = tmp_path / "train.py"
+    program.write_text(f"import fedward\nfederation = fedward.connect({{}})\nfederation.{reading}\n")
+    job = Request(program, sites(tmp_path, SWAPPED)).job()
+    check_bundle_labels(job)
+    assert len(list(raw_label_findings(job))) == warnings

@@ -1,0 +1,74 @@
+"""A review shows everything that a job asks of the hospital's cluster."""
+
+from copy import deepcopy
+
+import pytest
+from tests.unit.cli.privacy.test_review import subject
+from tests.unit.operator.site.conftest import policy, resource, site_job
+
+from fedward_cli.study.pages import as_text
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import of_site_job
+from fedward_operator.api.job import SiteJobSpec
+
+SCHEMA = SiteJobSpec.model_json_schema()
+NO_DEMANDS = {"job", "site", "federation", "attempt", "suspend", "aggregator", "plan", "planDigest", "dataset"}
+WITHOUT_EFFECT = {"resources.gpu.resource"}
+BASE = {"resources": {"gpu": {"count": 1}}, "podTemplate": {"tolerations": [{"key": "pool"}]}}
+OTHER_VALUES = {
+    "image": "example.org/own:1",
+    "backoffLimit": 77,
+    "resources.gpu.count": 7,
+    "resources.gpu.upTo": 7,
+    "resources.cpu": "7",
+    "resources.memory": "7Gi",
+    "podTemplate.nodeSelector": {"room": "theatre"},
+    "podTemplate.priorityClassName": "urgent",
+    "podTemplate.tolerations.key": "clinic",
+    "podTemplate.tolerations.operator": "Exists",
+    "podTemplate.tolerations.value": "clinic",
+    "podTemplate.tolerations.effect": "NoExecute",
+}
+
+
+def fields_of(schema, path=""):
+    schema = schema.get("anyOf", [schema])[0]
+    schema = schema.get("items", schema)
+    if "$ref" in schema:
+        schema = SCHEMA["$defs"][schema["$ref"].rpartition("/")[2]]
+    if path in NO_DEMANDS | WITHOUT_EFFECT:
+        return
+    if "properties" not in schema:
+        yield path
+    for name, part in schema.get("properties", {}).items():
+        yield from fields_of(part, f"{path}.{name}".lstrip("."))
+
+
+def facts(fields):
+    return review(of_site_job(resource("brain", site_job(**fields)), lambda *_: '{"items": []}')).facts
+
+
+@pytest.mark.parametrize("field", list(fields_of(SCHEMA)))
+def test_every_field_of_the_request_changes_the_review(field):
+    changed = section = deepcopy(BASE)
+    *parents, name = field.split(".")
+    for parent in parents:
+        section = section[parent][0] if isinstance(section[parent], list) else section[parent]
+    section[name] = OTHER_VALUES[field]
+
+    assert facts(changed) != facts(BASE)
+
+
+@pytest.mark.parametrize(
+    ("allowed", "is_ignored", "warns"), [(None, False, True), ([], True, False), (["urgent"], False, False)]
+)
+def test_the_review_says_whether_a_priority_is_granted(allowed, is_ignored, warns):
+    asked = site_job(podTemplate={"priorityClassName": "urgent"}).pod_template
+    found = review(
+        subject(rules=policy(allowedPriorityClasses=allowed), pod_template=asked, approved_before=(site_job(),))
+    )
+
+    assert ("ignores" in dict(found.facts)["Placement"]) == is_ignored
+    assert any("urgent" in each for each in found.warnings) == warns
+    assert "urgent" in dict(found.facts)["Differences"]
+    assert "Placement" in as_text(found, is_short=True)

@@ -1,0 +1,129 @@
+"""A check, a run and a comparison warn of each cause once, and show facts about classes in a table."""
+
+import json
+
+import pytest
+from tests.unit.cli import runs
+from tests.unit.cli.data.test_data_classes import site
+from tests.unit.cli.report.test_findings import MIRRORED, POOR, shown
+
+from fedward_cli.data.check import check_folders
+from fedward_cli.data.text import check_text
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.class_findings import across_sites
+from fedward_cli.jobs.findings import in_brief
+from fedward_cli.local.compare.run_warnings import warnings_of_runs
+from fedward_cli.local.data_review import review_findings
+from fedward_cli.local.request import Request
+from fedward_cli.records import WARNINGS, DataWarning, Mean, Warnings, read_result, write_record
+from fedward_cli.report.paired.scores import Trained
+from fedward_imaging.survey import survey
+from fedward_protocol.plan import Data
+
+
+@pytest.mark.parametrize(
+    ("north", "south", "codes"),
+    [
+        pytest.param("ab" * 5, "ab" * 5, [], id="enough together"),
+        pytest.param("ab" * 10, "aa", [], id="one site lacks a class"),
+        pytest.param("ab" * 5, "ab" * 4 + "a", ["ClassTiny"], id="rare in all"),
+        pytest.param("abb" * 5, "acc" * 5, ["ClassesDiffer"], id="perhaps two names for one class"),
+    ],
+)
+def test_the_check_warns_of_classes_only_if_all_sites_together_have_a_problem(tmp_path, north, south, codes):
+    folders = [site(tmp_path / "north", grade=north), site(tmp_path / "south", grade=south)]
+
+    report = check_folders(folders, Data(dataset="x"), targets={"grade": ()})
+
+    assert [each.warning.code for each in report.causes()] == codes
+    assert check_text(report).count("\n  warning ") == len(codes)
+    assert report.class_table().rows[0] == ["a", str(north.count("a")), str(south.count("a"))]
+    assert "ClassTiny" in [each["code"] for each in json.loads(report.json())["datasets"][1]["warnings"]]
+
+
+def test_the_check_points_out_shares_that_look_like_swapped_classes(tmp_path):
+    folders = [site(tmp_path / "north", grade="a" * 17 + "bbb"), site(tmp_path / "south", grade="b" * 17 + "aaa")]
+    report = check_folders(folders, Data(dataset="x"), targets={"grade": ()})
+    assert check_text(report).count("define the classes alike") == 1
+
+
+@pytest.mark.parametrize(
+    ("south", "named", "external"),
+    [
+        pytest.param("aabb" + "c" * 10, (), ["south"], id="only at an external site"),
+        pytest.param("aabbc", ("a", "b", "c"), [], id="one patient of a class that the job names"),
+    ],
+)
+def test_a_class_that_cannot_be_learnt_gets_a_warning(tmp_path, south, named, external):
+    wanted = {"grade": named}
+    grades = {"north": "ab" * 10, "south": south}
+    surveys = {
+        name: survey(site(tmp_path / name, grade=own), targets=wanted, min_cases=1) for name, own in grades.items()
+    }
+    (found,) = in_brief(across_sites([], surveys, wanted, external))
+    assert found == "ClassTiny: classes have fewer than 10 patients to learn from in all: c"
+
+
+def reviewed(folder, south, *overrides):
+    """Return the warnings before a training, and the findings that are shown after it."""
+    sites = [f"{name}={site(folder / name, grade=own)}" for name, own in (("north", "ab" * 10), ("south", south))]
+    job = configure_job(Request(None, sites, targets=["grade"], overrides=overrides).job(), print)
+    said = []
+    review_findings(folder, job, job.plan(), job.site_data, said.append)
+    return said, shown(folder, runs.result())
+
+
+def test_a_report_has_a_table_of_classes_and_the_result_keeps_their_codes(tmp_path):
+    assert reviewed(tmp_path, "aaaab") == ([], {})
+    assert "| a | 10 | 4 |\n| b | 10 | – |" in (tmp_path / "model-card.md").read_text("utf-8")
+    assert 'id="classes"' in (tmp_path / "report.html").read_text("utf-8")
+    assert {each.code for each in read_result(tmp_path).findings} == {"ClassTiny", "ClassesDiffer", "LabelNameWithheld"}
+
+
+def test_a_class_of_one_patient_in_all_gets_a_warning_but_is_not_named(tmp_path):
+    _, found = reviewed(tmp_path, [*"aabb", "lovelace"])
+    assert found["LabelNameWithheld"].severity == "warning"
+    assert "lovelace" not in (tmp_path / WARNINGS).read_text()
+
+
+def test_a_private_run_stores_no_counts_of_classes(tmp_path):
+    _, found = reviewed(tmp_path, "aaaabb", "training.differentialPrivacy.targetEpsilon=8")
+    assert "classes" not in json.loads((tmp_path / WARNINGS).read_text())
+    assert found["ClassTiny"].severity == "note"
+
+
+def empty_masks(*names):
+    return [DataWarning(code="LabelMapEmpty", sites=(name,), message="empty", remedy="Draw.") for name in names]
+
+
+def trained(folder, *names):
+    """Return a run with a poor model, empty masks at each site, and mirrored masks at the last."""
+    sites = runs.site_results(names[:1], 6, metrics=POOR)
+    sites += runs.site_results(names[1:], 6, metrics=POOR, label_check=MIRRORED, is_external="other-sites" in names)
+    result = runs.result(sites=sites, segmentation={"regions": ["liver"]})
+    write_record(runs.write(folder, result) / WARNINGS, Warnings(warnings=empty_masks(*names)))
+    return Trained(folder.name, folder, result)
+
+
+@pytest.mark.parametrize("checked_by", ["a federated run", "the comparison", "nothing"])
+def test_a_comparison_has_each_cause_once_and_names_no_pool(tmp_path, checked_by):
+    found = [trained(tmp_path / "alone", "north", "other-sites"), trained(tmp_path / "pooled", "pooled")]
+    if checked_by == "a federated run":
+        found.append(trained(tmp_path / "federated", "north", "south"))
+    checked = empty_masks("north", "south") if checked_by == "the comparison" else None
+
+    lines = list(warnings_of_runs(found, ("north", "south"), ("alone", "pooled"), checked))
+
+    assert sorted(line.split()[-1] for line in lines) == ["[LabelMapEmpty]", "[MasksMirrored]", "[PredictionsTooLarge]"]
+    assert ("north, south: Empty. Draw. [LabelMapEmpty]" in lines) == (checked_by != "nothing")
+    assert not any("other-sites" in line or "pooled:" in line for line in lines)
+
+
+def test_a_variant_that_learnt_nothing_is_not_hidden_behind_a_milder_warning(tmp_path):
+    sites = runs.site_results(runs.SITES, 6, metrics=dict.fromkeys(("dice", "dice_liver"), Mean(sum=0.6, count=6)))
+    result = runs.result(sites=sites, segmentation={"regions": ["liver"]})
+    failed = Trained("fedprox", runs.write(tmp_path / "fedprox", result), result)
+
+    lines = list(warnings_of_runs([trained(tmp_path / "federated", "north"), failed]))
+
+    assert lines[-1].endswith("Found in fedprox. [LabelNotLearnt]")

@@ -1,0 +1,80 @@
+"""The jobs of a comparison can be planned although the sites differ, and equal fits are recognised."""
+
+import json
+
+import pytest
+from tests.unit.cli import runs
+from tests.unit.cli.study.test_compare import EXAMPLE
+from tests.unit.imaging.datasets import classified_sites
+from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.local.compare.trainings import Design
+from fedward_cli.local.compare.variants import ALONE, Variant, choose_variants, parse_variants
+from fedward_cli.local.request import Request
+from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
+from fedward_cli.report.paired.scores import Trained
+
+pytestmark = pytest.mark.heavy
+
+
+def write_site(root, channels, patients=6):
+    for number in range(patients):
+        save(root / f"labelsTr/p{number}.nii.gz", boxes(0, 1))
+        for index, channel in enumerate(channels):
+            save(root / f"imagesTr/p{number}_{index:04}.nii.gz", noise(f"{root.name} {number} {channel}"))
+    declare(root, channel_names=dict(enumerate(channels)), labels={"background": 0, "lesion": 1})
+
+
+def plan_of(job):
+    return configure_job(job, lambda _: None).plan()
+
+
+def plans_alone(root):
+    job = Request(root / "sites", (), test_fraction=0.2).job()
+    design = Design(job, root / "out", lambda: plan_of(job))
+    return {each.variant.site: plan_of(design.job_of(each)) for each in design.trainings([Variant(ALONE, ALONE)], 1)}
+
+
+def test_a_site_alone_learns_to_do_without_a_sequence_only_if_the_others_lack_it(tmp_path):
+    write_site(tmp_path / "sites/whole", ["t1", "t2", "flair"])
+    write_site(tmp_path / "sites/partial", ["t1", "t2"])
+    has_dropout = {site: bool(plan.training.channel_dropout) for site, plan in plans_alone(tmp_path).items()}
+    assert has_dropout == {"whole": True, "partial": False}
+
+
+def test_a_site_trains_alone_although_the_others_have_no_test_patient(tmp_path):
+    write_site(tmp_path / "sites/large", ["t1"])
+    write_site(tmp_path / "sites/tiny", ["t1"], patients=2)
+    assert {site: len(plan.sites) for site, plan in plans_alone(tmp_path).items()} == {"large": 1, "tiny": 2}
+
+
+def test_only_the_plain_federation_and_the_pool_are_one_fit_with_one_step_in_a_round(tmp_path):
+    for site in ("north", "south"):
+        names = [f"{kind}/{site}{kind}{number}.png" for kind in "ab" for number in range(6)]
+        declare(classified_sites.pictures(tmp_path / "sites" / site, names), oneCasePerPatient=True)
+    job = Request(tmp_path / "sites", (), test_fraction=0.2, targets=["class"]).job()
+    design = Design(job, tmp_path / "out", lambda: plan_of(job))
+    variants = choose_variants(None, parse_variants(["strong:training.penalties=[50]"]), ())
+    folders = {}
+    for training in design.trainings(variants, 1):
+        own, folder = design.job_of(training), Folder(training.folder)
+        folder.make()
+        folder.plan.write_bytes(plan_of(own).canonical())
+        folder.attempt.write_text(json.dumps({"data": own.data_folders()}, default=str))
+        folders[training.variant.name] = runs.write(folder.out, runs.result(), runs.records(rounds=2))
+
+    (note,) = notes_on_equal_fits(folders)
+
+    assert "federated and pooled" in note
+    assert Trained("federated", folders["federated"], runs.result()).steps_by_round() == {1: 1, 2: 1}
+
+
+@pytest.mark.parametrize(("count", "rank"), [(2, 2), (4, 3), (13, 9)])
+def test_the_small_site_of_the_example_fits_any_number_of_sites(tmp_path, count, rank):
+    for number in range(1, count + 1):
+        write_site(tmp_path / f"sites/s{number:02}", ["t1"], patients=3)
+    job = Request(tmp_path / "sites", (), test_fraction=0.2).job()
+    (small,) = Design(job, tmp_path / "out", lambda: plan_of(job)).trainings(choose_variants(EXAMPLE, {}, ["small"]), 1)
+    assert small.variant.site == f"s{rank:02}"

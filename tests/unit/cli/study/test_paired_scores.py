@@ -1,0 +1,257 @@
+"""The rows, differences and figures of a comparison, against MONAI, scikit-learn and SciPy."""
+
+import csv
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+from xml.etree import ElementTree
+
+import numpy as np
+import pytest
+from scipy import stats
+from sklearn.metrics import accuracy_score, roc_auc_score
+from tests.unit.cli import runs
+from tests.unit.cli.report.test_class_matrix import draw, plan_of
+from tests.unit.imaging.segmentation.factories import a_plan, constant_network, two_organs, write_dataset
+
+import fedward
+from fedward.scores import CaseScores
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import BASELINES, Baselines, ComparedScore, read_baselines, write_record
+from fedward_cli.records.result import Classification, Segmentation
+from fedward_cli.report.paired.scores import PairedScores, Trained
+from fedward_cli.report.paired.tables import tables_of, value_text, write_scores
+from fedward_node.trainer.evaluations import Evaluations
+from fedward_protocol.classifier import scored_classes
+from fedward_protocol.wire import federation_pb2 as pb
+
+NAN = float("nan")
+
+
+def trained(parent, variant, scores, plan=None, seed=0, metric="dice", **fields):
+    """Store the validation scores of a local run with the site north, as its trainer does."""
+    plan = plan or a_plan()
+    result = runs.result(("north",), seed=seed, metric=metric, **fields)
+    folder = Folder(parent / f"{variant}-{seed}")
+    folder.make()
+    runs.write(folder.out, result, runs.records(("north",), rounds=1))
+    folder.plan.write_bytes(plan.canonical())
+    folder.attempt.write_text(json.dumps({"attempt": 1, "data": {"north": str(parent / "data")}}))
+    evaluated = SimpleNamespace(scores=scores, metrics=fedward.Scores(scores), evaluate_s=0)
+    model = pb.ModelRef(digest=bytes.fromhex(result.model.digest))
+    Evaluations(folder.trainer("north"), plan).summarise(model, evaluated)
+    return Trained(variant, folder.out, result)
+
+
+def of_cases(drawn=None, **values):
+    names = [f"case{number}" for number in range(len(next(iter(values.values()))))]
+    return CaseScores(names, names, values, drawn=drawn)
+
+
+def segmented(regions, truth, predicted, patients):
+    """Score masks (cases, regions, X, Y, Z) with the built-in task's functions."""
+    from fedward_imaging.segmentation.excess import Excess
+    from fedward_imaging.segmentation.scores import score
+
+    rows = []
+    for masks in zip(truth, predicted, strict=True):
+        excess = Excess()
+        for pair in zip(*masks, strict=True):
+            excess.add(*pair)
+        rows.append(score(regions, *masks, (1, 1, 1)) | excess.shares())
+    values = {name: [row.get(name, NAN) for row in rows] for name in set().union(*rows)}
+    drawn = dict(zip(regions, truth.any(axis=(2, 3, 4)).T.tolist(), strict=True))
+    return replace(of_cases(drawn, **values), patients=list(map(str, patients)))
+
+
+def by_patient(values, patients):
+    known = ~np.isnan(values)
+    return np.array([values[known & (patients == each)].mean() for each in np.unique(patients[known])])
+
+
+@pytest.mark.torch
+@pytest.mark.heavy
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize(
+    ("regions", "of_version_0_7"), [("a", ()), ("abc", ()), ("a", ("shy", "eager")), ("abc", ("shy",))]
+)
+def test_rows_and_differences_are_those_of_monai_with_empty_masks(tmp_path, seed, regions, of_version_0_7):
+    import torch
+    from monai.metrics import compute_dice
+
+    random = np.random.default_rng(seed)
+    shape = (20, len(regions), 3, 3, 2)
+    patients = random.integers(0, 14, 20)
+
+    def masks(share):
+        return (random.random(shape) < 0.4) & (random.random((*shape[:2], 1, 1, 1)) < share)
+
+    truth = masks(0.5)
+    is_absent = ~truth.any(axis=(2, 3, 4))
+    task = Segmentation(regions=tuple(regions))
+    compared, dice, alarms = [], [], []
+    for variant, share, number in (("shy", 0.4, 0), ("eager", 0.9, 0), ("eager", 0.7, 1)):
+        predicted = masks(share)
+        scores = segmented(regions, truth, predicted, patients)
+        stored = replace(scores, drawn=None) if variant in of_version_0_7 else scores
+        compared.append(trained(tmp_path, variant, stored, seed=number, segmentation=task))
+        of_regions = compute_dice(torch.tensor(predicted), torch.tensor(truth), ignore_empty=True)
+        dice.append(by_patient(of_regions.nanmean(1).numpy(), patients))
+        is_alarm = (is_absent & predicted.any(axis=(2, 3, 4))).any(axis=1)
+        alarms.append(by_patient(np.where(is_absent.any(axis=1), is_alarm, NAN), patients))
+
+    paired = PairedScores(compared, "shy")
+
+    assert paired.warnings == []
+    for (shy, eager), expected in ((paired.scores, dice), ([each.secondary for each in paired.scores], alarms)):
+        assert [shy.value, *eager.seeds.values()] == pytest.approx(np.mean(expected, axis=1), abs=1e-6)
+        assert shy.patients == eager.patients == len(expected[0])
+        assert eager.difference == pytest.approx(eager.value - shy.value)
+        student = stats.ttest_rel(np.mean(expected[1:], axis=0), expected[0]).confidence_interval()
+        low, high = np.clip(student, -1, 1)
+        assert min(low - eager.low, eager.high - high) == pytest.approx(0, abs=1e-3)
+
+
+@pytest.mark.torch
+@pytest.mark.heavy
+def test_the_built_in_task_records_what_is_drawn_whatever_it_predicts(tmp_path):
+    from fedward_imaging.segmentation.cases import load_cases
+    from fedward_imaging.segmentation.validation import score_cases
+
+    plan = a_plan(amp=False)
+    cases = load_cases([write_dataset(tmp_path, two_organs() % 2)], plan, 1, tmp_path).training[:1]
+    task = SimpleNamespace(stopped=False, progress=lambda *_, **__: None)
+    for logit in (-1, 1):
+        scores = score_cases(constant_network(logit, logit), cases, [("a", "a")], plan, task)
+        assert scores.single.drawn == {"liver": [True], "spleen": [False]}
+
+
+def compare(folder, first, second, metric="dice", **fields):
+    both = {"first": first, "second": second}
+    compared = [trained(folder, name, of_cases(**{metric: own}), metric=metric, **fields) for name, own in both.items()]
+    return PairedScores(compared, "first")
+
+
+def test_a_programs_false_alarms_get_a_column(tmp_path):
+    paired = compare(tmp_path, [0.7, 0.8, 0.9, NAN, NAN], [0.9, 0.9, 0.9, 0, NAN])
+    (tables,) = tables_of(paired.scores, "patient")
+    columns = dict(zip(tables.overall.header, zip(*tables.overall.rows, strict=True), strict=True))
+    assert [cell[:5] for cell in columns["Dice"]] == ["0.800", "0.900"]
+    assert (columns["false alarms"], paired.warnings) == (("0 %", "50 %"), [])
+
+
+def test_a_programs_own_count_of_false_alarms_is_not_shown_as_a_share(tmp_path):
+    paired = compare(tmp_path, [1, 2, 3], [2, 2, 5], "false_alarms")
+    assert [(each.value, each.secondary) for each in paired.scores] == [(2, None), (3, None)]
+
+
+def test_a_program_that_skips_empty_labels_is_not_said_to_have_no_false_alarms(tmp_path):
+    paired = compare(tmp_path, [0.7, 0, NAN], [0.9, 0, NAN])
+    assert ([each.secondary for each in paired.scores], paired.warnings) == ([None, None], [])
+
+
+@pytest.mark.parametrize(
+    ("metric", "first", "second", "means"),
+    [("hd95", [2, 4, 30], [3, 5, NAN], [3, 4]), ("dice", [0.8, 0, NAN], [0.6, 0, 0], [0.4, 0.3])],
+)
+def test_a_case_whose_label_cannot_be_inferred_is_treated_alike_and_reported(tmp_path, metric, first, second, means):
+    paired = compare(tmp_path, first, second, metric)
+    assert [each.value for each in paired.scores] == pytest.approx(means)
+    assert ["1 case" in each for each in paired.warnings] == [True]
+
+
+def test_healthy_patients_alone_are_compared_by_their_false_alarms(tmp_path):
+    paired = compare(tmp_path, [NAN] * 4, [0, NAN, NAN, NAN], segmentation=Segmentation(regions=("a",)))
+    assert (paired.scores, paired.is_complete) == ((), True)
+    assert [(each.metric, each.value) for each in paired.healthy] == [("false_alarms", 0), ("false_alarms", 0.25)]
+    (tables,) = tables_of(paired.shown, "patient")
+    assert [row[1][:5] for row in tables.overall.rows] == ["0.000", "0.250"]
+
+
+def test_the_csv_has_the_rows_of_version_0_7_and_begins_with_its_columns(tmp_path):
+    paired = compare(tmp_path, [0.7, 0.8, 0.9, NAN, NAN], [0.9, 0.9, 0.9, 0, NAN])
+    write_scores(tmp_path / "scores.csv", paired.scores)
+    lines = (tmp_path / "scores.csv").read_text("utf-8-sig").splitlines()
+    released = "variant,title,split,site,metric,value,reference,difference,low,high,patients,steps,cpu_seconds,seed_0"
+    assert lines[0].startswith(released)
+    columns = ("variant", "metric", "secondary_metric", "secondary_value", "secondary_patients")
+    assert [[row[name] for name in columns] for row in csv.DictReader(lines)] == [
+        ["first", "dice", "false_alarms", "0.0", "2"],
+        ["second", "dice", "false_alarms", "0.5", "2"],
+    ]
+
+
+def test_a_region_that_a_site_does_not_draw_has_no_false_alarms(tmp_path):
+    scores = of_cases({"a": [True], "b": [None]}, dice=[0.5], dice_a=[0.5])
+    (row,) = PairedScores([trained(tmp_path, "one", scores, segmentation=Segmentation(regions=("a", "b")))], "").scores
+    assert (row.value, row.secondary) == (0.5, None)
+
+
+def classifiers(folder, counts, threshold=None):
+    target = {"name": "kind", "classes": ["round", "oval", "square"][: len(counts)]}
+    plan = plan_of(["north"], [target], data={"dataset": "scans", "targets": [target]})
+    keys = [each.key for each in scored_classes(plan.data.targets)]
+    rule = Classification(targets=[target | {"threshold": threshold}], labels={key: key for key in keys})
+    compared, drawn = [], []
+    for seed, variant in enumerate(("first", "second")):
+        labels, probabilities = draw(np.random.default_rng(seed), counts, ())
+        probabilities = probabilities[:, 1] if threshold else probabilities
+        names = list(map(str, range(len(labels))))
+        scores = fedward.classification(probabilities, labels, cases=names, patients=names, classes=keys)
+        compared.append(trained(folder, variant, scores.single, plan, metric="auc", classification=rule))
+        drawn.append((labels, probabilities))
+    return PairedScores(compared, "first"), drawn
+
+
+@pytest.mark.parametrize(("counts", "threshold"), [((9, 9, 9), None), ((20, 9), 0.2)])
+def test_classifiers_have_the_accuracy_of_their_decision_rule_beside_the_auc(tmp_path, counts, threshold):
+    paired, drawn = classifiers(tmp_path, counts, threshold)
+    write_scores(tmp_path / "scores.csv", paired.scores)
+    rows = list(csv.DictReader((tmp_path / "scores.csv").read_text("utf-8-sig").splitlines()))
+    for score, row, (labels, probabilities) in zip(paired.scores, rows, drawn, strict=True):
+        called = probabilities >= threshold if threshold else probabilities.argmax(axis=1)
+        auc = roc_auc_score(labels, probabilities, multi_class="ovr")
+        written = {row["metric"]: float(row["value"]), row["secondary_metric"]: float(row["secondary_value"])}
+        assert written == pytest.approx({"auc": auc, "accuracy": accuracy_score(labels, called)})
+        assert score.value_low < auc < score.value_high
+        wilson = stats.binomtest(sum(called == labels), len(labels)).proportion_ci(method="wilson")
+        assert (score.secondary.value_low, score.secondary.value_high) == pytest.approx(tuple(wilson))
+
+
+def test_a_rare_class_is_named_instead_of_an_interval(tmp_path):
+    paired, _ = classifiers(tmp_path, (9, 9, 1))
+    (tables,) = tables_of(paired.scores, "patient")
+    assert {(each.low, each.value_low) for each in paired.scores} == {(None, None)}
+    assert ["square" in tables.caution, "oval" in tables.caution] == [True, False]
+
+
+def test_a_wrong_difference_that_version_0_7_has_stored_is_corrected(tmp_path):
+    def row(variant, value, **difference):
+        common = {"split": "test", "metric": "dice", "seeds": {}, "patients": 9, "reference": "federated"}
+        return ComparedScore(variant=variant, title=variant, value=value, **common, **difference)
+
+    interval = {"difference": 0.065, "low": 0.055, "high": 0.076}
+    stored = (row("federated", 0.935), row("pooled", 1, **interval), row("alone", 0.625, **interval))
+    write_record(tmp_path / BASELINES, Baselines(scores=stored))
+
+    *right, wrong = read_baselines(tmp_path).scores
+
+    assert tuple(right) == stored[:2]
+    assert (wrong.difference, wrong.low, wrong.high) == (pytest.approx(-0.31), None, None)
+
+
+@pytest.mark.heavy
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_the_figures_have_every_title_and_interval(tmp_path):
+    from fedward_cli.local.compare import figures
+
+    titles = ["_private", "联邦学习"]
+    plain = compare(tmp_path, [0.7, 0.8, 0.9, NAN, NAN, NAN], [0.9, 0.8, 0.9, 0, 0, NAN])
+    paired = PairedScores([replace(run, title=title) for run, title in zip(plain.runs, titles, strict=True)], "first")
+    (tables,) = tables_of(paired.scores, "patient")
+
+    drawn = (figures.draw_scores(paired, tables), figures.draw_curves(figures.curves_of(paired), "dice"))
+
+    scores, curves = (set(ElementTree.fromstring(each).itertext()) for each in drawn)
+    assert set(titles) <= scores & curves
+    assert {"0.800 (0.552 to 1.000)", value_text(paired.scores[1].secondary)} <= scores
