@@ -124,7 +124,7 @@ e2e-all: setup  ## the same, everything that can go wrong in it, and the long te
 	@$(MAKE) --no-print-directory tutorial
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
-tutorial: setup ## run the commands of the cluster tutorial and of docs/how-to/images.md, with a registry and such a cluster
+tutorial: setup ## run the commands of the cluster tutorial and those that build images, with a registry and such a cluster
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e tests/e2e/tutorial.py
 
 cluster-demo: setup ## bring up what `make e2e` tests, train on it, and leave it there to look at

@@ -51,13 +51,17 @@ def faults(value: Any, expected: Any, path: str) -> Iterator[str]:
     elif expected.__module__.endswith(".variants"):
         yield from faults(value, models("prometheus").Dataquery, path)
     elif hasattr(expected, "to_json") and isinstance(value, dict):
-        for key, item in value.items():
-            if key in fields(expected):
-                yield from faults(item, fields(expected)[key], f"{path}.{key}")
-            else:
-                yield f"{path}.{key}: {expected.__name__} has no such field"
+        yield from _faults_of_fields(value, expected, path)
     elif not _is_allowed(value, expected):
         yield f"{path}: {value!r} does not fit {expected}"
+
+
+def _faults_of_fields(value: dict[str, Any], model: Any, path: str) -> Iterator[str]:
+    for key, item in value.items():
+        if key in fields(model):
+            yield from faults(item, fields(model)[key], f"{path}.{key}")
+        else:
+            yield f"{path}.{key}: {model.__name__} has no such field"
 
 
 def _is_allowed(value: Any, expected: Any) -> bool:
@@ -89,7 +93,7 @@ def main() -> int:
     total = 0
     for path in sorted(CHARTS.glob("*/dashboards/*.json")):
         found = list(dashboard_faults(json.loads(path.read_text(encoding="utf-8"))))
-        print(f"{path.name}: {len(found)} faults", *found, sep="\n  ")
+        sys.stdout.write("\n  ".join([f"{path.name}: {len(found)} faults", *found]) + "\n")
         total += len(found)
     return int(total > 0)
 

@@ -6,12 +6,12 @@ from hack.federation import helm
 from hack.federation.commands import environment
 from tests import tutorials
 
-ADMIN, HOSPITALS, BACKUP = (f"how-to/{page}.md" for page in ("hub-admin", "add-a-hospital", "back-up-the-hub"))
+INSTALLING, OPERATING = "how-to/hub-admin.md", "how-to/operate-a-hub.md"
 
 
 def write_hub_values(folder):
     """Write the `hub.yaml` with which the manual installs a hub."""
-    (folder / "hub.yaml").write_text(*tutorials.yaml_blocks(ADMIN, "Run a hub"))
+    (folder / "hub.yaml").write_text(*tutorials.yaml_blocks(INSTALLING, "Install the chart"))
 
 
 def type_commands(federation, page, heading, only=slice(None), names=None, *, plane=None, namespace=None, answer="y"):

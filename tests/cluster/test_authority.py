@@ -11,7 +11,7 @@ import pytest
 from cryptography import x509
 from hack.federation.operators import FEDERATION, make_secret, read_secret
 from hack.kube.waiting import wait_until
-from tests.cluster.hub_pages import ADMIN, type_commands
+from tests.cluster.hub_pages import OPERATING, type_commands
 from tests.cluster.invitations import Invitation
 from tests.cluster.test_revocation import aggregator as aggregator  # the fixture
 from tests.cluster.test_revocation import spec as spec  # its job
@@ -129,7 +129,7 @@ def test_the_authority_is_rotated_without_a_gap_and_a_leaked_one_is_replaced_at_
         three_minutes_later = {"metadata": {"annotations": {"fedward.io/rotated": None}}}
         federation.hub.patch(f"/api/v1/namespaces/{federation.system}/secrets/fedward-authority", three_minutes_later)
         before = gateway()
-        type_commands(federation, ADMIN, "Rotate the CA", slice(step, step + 1))
+        type_commands(federation, OPERATING, "Rotate the CA", slice(step, step + 1))
         wait_for_both_ends()
         assert connects(aggregator, gateway()), "the gateway has its files first"
         assert stream.is_active()
@@ -141,13 +141,13 @@ def test_the_authority_is_rotated_without_a_gap_and_a_leaked_one_is_replaced_at_
         assert connects(aggregator, gateway())
     assert not connects(aggregator, replace(aggregator.issue(north), ca_pem=gateway().ca_pem))
     wait_until_confirmed()
-    shown = type_commands(federation, ADMIN, "Rotate the CA", slice(3, 4))
+    shown = type_commands(federation, OPERATING, "Rotate the CA", slice(3, 4))
     assert ("behind: []" in shown, "jobsBehind: []" in shown, shown.count("fingerprint")) == (True, True, 1)
 
     leaked = gateway()
-    type_commands(federation, ADMIN, "Replace a leaked CA", slice(0, 1))
+    type_commands(federation, OPERATING, "Replace a leaked CA", slice(0, 1))
     wait_for_both_ends()
-    assert type_commands(federation, ADMIN, "Replace a leaked CA", slice(1, None)).count("fingerprint") == 1
+    assert type_commands(federation, OPERATING, "Replace a leaked CA", slice(1, None)).count("fingerprint") == 1
     aggregator.mount()
     wait_until_closed(stream)
     aggregator.attend(north, gateway())

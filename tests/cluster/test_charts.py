@@ -455,7 +455,11 @@ def test_the_administrator_of_one_namespace_installs_upgrades_and_uninstalls(cli
     # What the administrator of the cluster runs.
     (tmp_path / "charts").symlink_to(ROOT / "charts")
     (tmp_path / "north.yaml").symlink_to(VALUES / "site/defaults.yaml")
-    tutorials.run(tutorials.commands("how-to/hospital-admin.md", "Your cluster"), tmp_path, **environment(clinic.plane))
+    tutorials.run(
+        tutorials.commands("how-to/hospital-admin.md", "Install without cluster-admin rights"),
+        tmp_path,
+        **environment(clinic.plane),
+    )
     for command in (
         ("wait", "--for=condition=Established", "crd", "--all"),
         ("create", "rolebinding", "ann", "--clusterrole=admin", "--user=ann", f"--namespace={NAMESPACE}"),
@@ -506,7 +510,7 @@ def test_the_first_release_is_upgraded_with_its_values_and_keeps_its_public_serv
 @pytest.mark.usefixtures("_helm")
 def test_the_manuals_commands_upgrade_the_previous_release_and_keep_its_values(tmp_path: Path) -> None:
     tree = releases.unpacked(RELEASES[-1])
-    hub, site, doctor = tutorials.commands("how-to/upgrading.md", "Upgrade")
+    hub, site, doctor = tutorials.commands("how-to/upgrading.md", "Upgrade the hub and the sites")
     (tmp_path / "charts").symlink_to(ROOT / "charts")
     own = {"hub": ("fedward",), "site": ("fedward-site", "--values", DATA, "--set", "crds.enabled=false")}
     with control_plane(tmp_path / "plane", "previous") as plane:

@@ -27,9 +27,7 @@ pytestmark = pytest.mark.cluster
 
 JOINING = "how-to/hospital-admin.md"
 OPERATING = "how-to/operate-a-site.md"
-ISOLATING = "how-to/network-policies.md"
-MODELS = "how-to/models.md"
-GITOPS = "how-to/gitops.md"
+PLATFORM = "how-to/gpus.md"
 
 
 def prepare(hospital, *options):
@@ -106,11 +104,11 @@ def test_a_site_joins_with_its_token_in_a_secret_instead_of_the_values(hub_with_
     with new_hospital(hub_with_crds, tmp_path) as hospital:
         invitation = prepare(hospital)
         (tmp_path / "token").write_text(f"{invitation.token}\n")
-        (replacement,) = map(yaml.safe_load, yaml_blocks(GITOPS, "Install with Argo CD or Flux"))
+        (replacement,) = map(yaml.safe_load, yaml_blocks(PLATFORM, "Install with Argo CD or Flux"))
         (tmp_path / "north.yaml").write_text(yaml.safe_dump(invitation.values | replacement))
         template, install, *_ = commands(JOINING, "Install and check")
 
-        hospital.run(*commands(GITOPS, "Install with Argo CD or Flux"), install)
+        hospital.run(*commands(PLATFORM, "Install with Argo CD or Flux"), install)
 
         assert invitation.token not in hospital.run(template)
         hospital.start_operator()
@@ -199,23 +197,23 @@ def test_a_job_is_reviewed_approved_and_declined_and_the_exported_log_shows_it(n
     north.run(decline)
     assert liver.wait_for_site("liver", reason="Declined")["message"].endswith(": no ethics vote yet")
     wait_until("no trainer", lambda: not jobs(north.plane, NAMESPACE))
-    assert re.search(r"liver.* Refused .*no ethics vote yet", north.run(*commands(OPERATING, "Operation")))
+    assert re.search(r"liver.* Refused .*no ethics vote yet", north.run(*commands(OPERATING, "List the jobs")))
     assert "Declined" in north.run(f"fedward doctor -n {NAMESPACE} || true")
 
     wait_until("the decision is recorded", lambda: north.recorded("withdrawn"))
     write_cohort(north.plane, NAMESPACE, north.mounts / "state", "liver-ct", "P0017")
-    assert "research/earlier" in north.run(*commands(OPERATING, "Audit log"))
+    assert "research/earlier" in north.run(*commands(OPERATING, "Export the audit log"))
     assert verify(north.folder / "audit").is_intact
     assert "no ethics vote yet" in (north.folder / "audit/events.csv").read_text()
-    for name in re.findall(r"^\| `(\w+\.(?:html|csv))`", text(OPERATING, "Audit log"), re.MULTILINE):
+    for name in re.findall(r"^\| `(\w+\.(?:html|csv))`", text(OPERATING, "Export the audit log"), re.MULTILINE):
         assert (north.folder / "audit" / name).is_file()
 
 
 @pytest.mark.thorough
 def test_a_policy_that_opens_trainers_is_found_and_each_remedy_lets_them_run(north, liver):
-    (doctor,) = commands(ISOLATING, "Keep trainers isolated")
-    (exclusion,) = map(yaml.safe_load, yaml_blocks(ISOLATING, "Exclude Fedward's pods from the policy"))
-    (acceptance,) = yaml_blocks(ISOLATING, "Accept the policy")
+    (doctor,) = commands(PLATFORM, "Keep trainers isolated")
+    (exclusion,) = map(yaml.safe_load, yaml_blocks(PLATFORM, "Exclude Fedward's pods from the policy"))
+    (acceptance,) = yaml_blocks(PLATFORM, "Accept the policy")
     other = f"{policies(NAMESPACE)}/allow-dns"
     train(liver)
 
@@ -231,7 +229,7 @@ def test_a_policy_that_opens_trainers_is_found_and_each_remedy_lets_them_run(nor
     trainer = the_pod(north.plane, NAMESPACE, "trainer")["metadata"]["name"]
     north.kubectl(["label", "pod", trainer, "-n", NAMESPACE, "dns=yes"])
     wait_until_stopped()
-    north.run(*commands(ISOLATING, "Exclude Fedward's pods from the policy"))
+    north.run(*commands(PLATFORM, "Exclude Fedward's pods from the policy"))
     wait_until_resumed()
 
     north.plane.patch(other, {"spec": {"podSelector": {"matchLabels": None}}})
@@ -243,7 +241,7 @@ def test_a_policy_that_opens_trainers_is_found_and_each_remedy_lets_them_run(nor
     north.plane.patch(other, {"spec": {"podSelector": {"matchExpressions": None}}})
     wait_until_stopped()
     north.add_values(re.sub(r"allow-dns@\w+", reference, acceptance))
-    north.run(*commands(ISOLATING, "Accept the policy"))
+    north.run(*commands(PLATFORM, "Accept the policy"))
     wait_until_resumed()
     north.wait_for("Isolated", reason="NetworkPolicyAccepted")
     assert "NetworkPolicyAccepted" in north.run(doctor)
@@ -258,7 +256,7 @@ def test_a_completed_jobs_model_is_sent_again(north, liver):
     liver.hub.patch(f"{collection}/liver/status", {"status": {"model": {"round": 3, "sha256": "e" * 64}}})
     end_pod(liver.hub, the_pod(liver.hub, liver.namespace, "aggregator"), 0)
     liver.wait_for("liver", "Completed", "True")
-    (resend,) = commands(MODELS, "If a model is missing")
+    (resend,) = commands(OPERATING, "If a model is missing")
 
     north.run(resend.replace("north", liver.site_name("north")).replace("research", liver.namespace), at=liver.hub)
 
@@ -282,7 +280,7 @@ def test_a_kept_model_is_fetched_from_the_gateway_and_predicts(north):
     keep(north.mounts / "state", liver_plan(), weights=weights)
     image, _ = trained_models.draw()
     trained_models.save(north.folder / "new-scans/new.nii.gz", image, trained_models.AFFINE)
-    listing, *use = commands(MODELS, "Use a model at the hospital")
+    listing, *use = commands(OPERATING, "Use a model at the hospital")
 
     assert "liver" in north.run(listing)
     north.run(*use)
@@ -295,7 +293,7 @@ def test_a_kept_model_is_fetched_from_the_gateway_and_predicts(north):
 @pytest.mark.torch
 def test_both_checks_of_the_gpu_name_the_same_problem_where_there_is_none(north, monkeypatch):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "-1")
-    at_hospital, here = commands("how-to/gpus.md", "GPUs")
+    at_hospital, here = commands(PLATFORM, "Check that the GPU works")
 
     problem = json.loads(north.run(here, code=1).splitlines()[-1])["problem"]
 

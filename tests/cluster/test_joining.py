@@ -13,7 +13,7 @@ from cryptography import x509
 from hack.federation.commands import fedward, kubectl_of
 from hack.federation.operators import FEDERATION, GROUP, names, read_secret
 from hack.kube.waiting import PATIENCE_S, wait_until
-from tests.cluster.hub_pages import ADMIN, HOSPITALS, type_commands
+from tests.cluster.hub_pages import OPERATING, type_commands
 from tests.cluster.invitations import CSRS, Invitation
 from tests.unit.operator.site.conftest import SETTINGS
 
@@ -35,7 +35,7 @@ def inviting(federation):
 
 def test_a_hospital_joins_with_only_the_printed_file_and_reconnects_after_a_restart(inviting):
     def typed(site, only=slice(0, 2)):
-        return type_commands(inviting, HOSPITALS, "Invite a hospital", only, {"north": site})
+        return type_commands(inviting, OPERATING, "Invite a hospital", only, {"north": site})
 
     north = Invitation(inviting, "north", typed=typed)
     assert (north.values["site"], north.values["federation"]) == (north.site, FEDERATION)
@@ -117,7 +117,7 @@ def test_a_site_that_is_deleted_and_invited_again_while_the_operator_is_down_los
     assert north.call("GET", f"{GROUP}/namespaces/{north.site_namespace}/sitejobs", token=standby)[0] == 403
     inviting.running[0].kill()
 
-    type_commands(inviting, HOSPITALS, "Remove a hospital", slice(1, 2), {"north": north.site})
+    type_commands(inviting, OPERATING, "Remove a hospital", slice(1, 2), {"north": north.site})
 
     for each in (token, standby, north.token):
         north.wait_for_revocation(each)
@@ -160,11 +160,11 @@ def test_a_site_of_an_earlier_release_returns_after_its_short_token_has_expired(
         return read_secret(federation.hospital, north, "fedward-hub-access")
 
     assert outdated() == [f"fedward invite {north} --rights-only"]
-    type_commands(federation, ADMIN, "After an outage", names={"north": north})
+    type_commands(federation, OPERATING, "After an outage", names={"north": north})
     assert outdated() == []
     kubectl_of(federation.hub)(["delete", "secret", "fedward-standby", "-n", f"fedward-site-{north}"])
     assert outdated() == [f"fedward invite {north} --rights-only"]
-    type_commands(federation, ADMIN, "After an outage", names={"north": north})
+    type_commands(federation, OPERATING, "After an outage", names={"north": north})
     wait_until("a standby token", lambda: read_secret(federation.hub, f"fedward-site-{north}", "fedward-standby"))
     operator = federation.start_site(north, token_days=1)
     wait_until("the site has it", lambda: "standby" in access())
@@ -241,7 +241,7 @@ def test_a_new_invitation_revokes_the_old_one_and_keeps_the_sites_settings(invit
 
 def test_a_site_is_approved_by_comparing_its_key(inviting):
     def typed(site):
-        return type_commands(inviting, HOSPITALS, "Confirm who has joined", slice(0, 1), {"south": site})
+        return type_commands(inviting, OPERATING, "Confirm who has joined", slice(0, 1), {"south": site})
 
     north = Invitation(inviting, "north", typed=typed)
     assert f"fedward approve site {north.site}" in north.printed
@@ -252,7 +252,7 @@ def test_a_site_is_approved_by_comparing_its_key(inviting):
     (key,) = [line.split()[-1] for line in shown.stdout.splitlines() if "SHA256:" in line]
     assert key in operator.log.read_text(), "the hospital's log shows the same key"
     assert north.conditions() == []
-    approved = type_commands(inviting, HOSPITALS, "Confirm who has joined", slice(1, 2), {"south": north.site})
+    approved = type_commands(inviting, OPERATING, "Confirm who has joined", slice(1, 2), {"south": north.site})
     assert approved.endswith("Approved.\n")
     inviting.wait_for_connection(north.site)
 

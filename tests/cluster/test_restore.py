@@ -14,7 +14,7 @@ from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 from hack.link import Link
 from tests import tutorials
-from tests.cluster.hub_pages import BACKUP, type_commands
+from tests.cluster.hub_pages import OPERATING, type_commands
 from tests.cluster.invitations import Invitation
 
 from fedward_operator import naming
@@ -51,7 +51,7 @@ def ingress(federation):
 def back_up(federation, site):
     for name, word in (("done", "Completed"), ("brain", "startTime"), ("lost", "startTime")):
         wait_until("a record", lambda n=name, w=word: w in str(federation.get(n)["metadata"].get("annotations")))
-    type_commands(federation, BACKUP, "Backup", slice(0, 2))
+    type_commands(federation, OPERATING, "Back up", slice(0, 2))
     file = federation.folder / "hub.json"
     assert file.stat().st_mode & 0o077 == 0
     backup = json.loads(file.read_text())
@@ -99,7 +99,7 @@ def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_fin
     ingress.cut()
     lose_hub(federation, north)
     is_empty, federation.hub = target is not federation.hub, target
-    type_commands(federation, BACKUP, "Restore", slice(0, 5) if is_empty else slice(3, 4))
+    type_commands(federation, OPERATING, "Restore", slice(0, 5) if is_empty else slice(3, 4))
     user = f"system:serviceaccount:{federation.system}:fedward-hub" if is_empty else federation.hub_user
     federation.restart(operator, more=[f"--kubeconfig={target.kubeconfig(user)}"])
     ingress.target = target.url.removeprefix("https://")
@@ -107,7 +107,7 @@ def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_fin
     assert federation.site_of().get("reason") != "SiteRevoked"
 
     def invite(site):
-        return type_commands(federation, BACKUP, "Restore", slice(5, 6), {"north": site})
+        return type_commands(federation, OPERATING, "Restore", slice(5, 6), {"north": site})
 
     token.write_text(Invitation(federation, "north", typed=invite).token)
 
@@ -140,21 +140,21 @@ def test_a_restored_job_continues_on_a_claim_from_a_snapshot(running):
     namespace = federation.namespace
     kubectl, own = kubectl_of(federation.hub), {"liver": "brain", "research": namespace}
     wait_until("a record", lambda: "startTime" in str(federation.get("brain")["metadata"].get("annotations")))
-    type_commands(federation, BACKUP, SNAPSHOTS, slice(0, 2))
+    type_commands(federation, OPERATING, SNAPSHOTS, slice(0, 2))
     file = federation.folder / "hub.json"
     items = json.loads(file.read_text())["items"]
     assert not any(each["kind"].startswith("PersistentVolume") for each in items)
     of_the_job = [each for each in items if each["metadata"].get("namespace") == namespace]
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": of_the_job}))
-    (claim,) = tutorials.yaml_blocks(BACKUP, SNAPSHOTS)
+    (claim,) = tutorials.yaml_blocks(OPERATING, SNAPSHOTS)
     (federation.folder / "claim.yaml").write_text(claim.replace("liver", "brain").replace("research", namespace))
     operator.kill()
     kubectl(["delete", "fjob,job,pod,pvc,cm,svc,secret,networkpolicy", "--all", "-n", namespace])
     kubectl(["delete", "--ignore-not-found", "pv", f"{namespace}-brain-aggregator"])
     make_volume(federation.hub, namespace, "brain-aggregator")  # as a storage driver does from the snapshot
 
-    type_commands(federation, BACKUP, "Restore", slice(3, 4))
-    type_commands(federation, BACKUP, SNAPSHOTS, slice(2, 4), own)
+    type_commands(federation, OPERATING, "Restore", slice(3, 4))
+    type_commands(federation, OPERATING, SNAPSHOTS, slice(2, 4), own)
     federation.restart(operator)
 
     pod = the_pod(federation.hub, namespace, "aggregator")

@@ -25,7 +25,7 @@ from fedward_operator import conditions, naming
 
 pytestmark = pytest.mark.cluster
 
-PAGE = "how-to/back-up-a-site.md"
+PAGE = "how-to/operate-a-site.md"
 DATASET = POLICY["datasets"][0] | {"name": "liver-ct"}
 
 
@@ -61,10 +61,11 @@ def test_a_restored_site_keeps_its_refusals_and_its_spent_budget(federation, sta
         pytest.skip(helm.MISSING)
     hospital, invitation = federation.hospital, Invitation(federation, "north")
     north, restored = invitation.site, f"{invitation.site}-restored"
-    commands = tutorials.commands(PAGE)
-    status, backup, prepare, install, settle, archive, rename = (
-        commands[start:stop] for start, stop in ((0, 1), (1, 5), (5, 8), (8, 9), (9, 10), (10, 11), (11, None))
-    )
+    backup = tutorials.commands(PAGE, "Back up")
+    *prepare, install, settle = tutorials.commands(PAGE, "Restore")
+    status = tutorials.commands(PAGE, "Reopen a closed gateway")
+    archive = tutorials.commands(PAGE, "Archive the audit log")
+    rename = tutorials.commands(PAGE, "Rename or remove a dataset")
     (tmp_path / "charts").symlink_to(helm.ROOT / "charts")
     monkeypatch.setenv("KUBECONFIG", str(hospital.admin_kubeconfig))
     monkeypatch.setenv("PATH", os.pathsep.join([str(tmp_path / "bin"), environment(hospital)["PATH"]]))
@@ -132,12 +133,12 @@ def test_a_restored_site_keeps_its_refusals_and_its_spent_budget(federation, sta
         yaml.safe_dump({name: saved[name] for name in saved.keys() - invitation.values})
     )
     tutorials.add_values(tmp_path / "data.yaml", *tutorials.yaml_blocks(PAGE, "Restore"))
-    run(install, restored)
+    run([install], restored)
     _, probes = join(restored)
     assert (verdict(), jobs(hospital, restored)) == ("Declined", [])
     assert "was restored" in fedward("audit", "status", "-n", restored, code=1)
 
-    run(settle, restored)
+    run([settle], restored)
 
     wait_until_open(probes)
     assert Ledger(tmp_path / restored / "state/ledger.db").reported("liver-ct") == 7

@@ -18,7 +18,7 @@ import pytest
 from hack.federation.operators import FEDERATION, jobs, names, read_secret
 from hack.kube.control_plane import free_ports
 from hack.kube.waiting import wait_until
-from tests.cluster.hub_pages import HOSPITALS, type_commands
+from tests.cluster.hub_pages import OPERATING, type_commands
 from tests.cluster.invitations import Invitation
 
 from fedward_protocol import rpc
@@ -183,7 +183,7 @@ def test_a_site_revoked_while_the_operator_was_down_is_dismissed_and_returns_wit
     streams = {site: aggregator.attend(site, old[site]) for site in (north, south)}
     federation.wait_for("brain", "Running", "True", "Training")
     federation.running[0].kill()
-    type_commands(federation, HOSPITALS, "Remove a hospital", slice(0, 1), {"north": north})
+    type_commands(federation, OPERATING, "Remove a hospital", slice(0, 1), {"north": north})
     assert "fedward-site" not in names(federation.hub, f"/api/v1/namespaces/fedward-site-{north}/serviceaccounts")
     operator = federation.restart(federation.running[0])
     aborted = next(message for message in streams[north] if message.WhichOneof("body") == "abort")
@@ -195,7 +195,7 @@ def test_a_site_revoked_while_the_operator_was_down_is_dismissed_and_returns_wit
     assert next(message for message in streams[south] if message.WhichOneof("body") == "train").train.round == 1
 
     def readmit(site):
-        return type_commands(federation, HOSPITALS, "Readmit a hospital", slice(0, 1), {"north": site})
+        return type_commands(federation, OPERATING, "Readmit a hospital", slice(0, 1), {"north": site})
 
     # The key of south was stolen. It is readmitted without a revocation, so the job keeps its quorum.
     Invitation(federation, "south", typed=readmit)

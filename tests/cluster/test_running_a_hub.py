@@ -16,7 +16,7 @@ from hack.kube.certificates import ClusterAuthority
 from hack.kube.waiting import wait_until
 from hack.link import Link
 from tests.cluster.conftest import control_plane
-from tests.cluster.hub_pages import ADMIN, BACKUP, HOSPITALS, type_commands, write_hub_values
+from tests.cluster.hub_pages import INSTALLING, OPERATING, type_commands, write_hub_values
 from tests.tutorials import add_values, yaml_blocks
 
 pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
@@ -109,14 +109,14 @@ def install(releases):
     federation = releases.federation
     write_hub_values(federation.folder)
     with ThreadPoolExecutor() as pool:
-        typing = pool.submit(releases.at_hub, ADMIN, "Run a hub")
+        typing = pool.submit(releases.at_hub, INSTALLING, "Install the chart")
         pods = ("get", "pod", "fedward-hub-check", "-n", "fedward")
         wait_until(
             "the check", lambda: typing.result() if typing.done() else not run_kubectl(federation.hub, *pods).returncode
         )
         end_pod(federation.hub, the_pod(federation.hub, "fedward", "check"), 0)
         typing.result()
-    releases.at_hub(ADMIN, "Researchers")
+    releases.at_hub(INSTALLING, "Researchers")
     for right in (("create", "federatedjobs"), ("create", "pods"), ("list", "federatedsites")):
         kubectl_of(federation.hub)(["auth", "can-i", *right, "-n", "research", "--as=ada@example.org"])
     releases.start_hub()
@@ -124,7 +124,7 @@ def install(releases):
 
 def join(releases, address):
     federation, home = releases.federation, releases.home
-    releases.at_hub(HOSPITALS, "Invite a hospital", slice(0, 2))
+    releases.at_hub(OPERATING, "Invite a hospital", slice(0, 2))
     values = {"policy": POLICY | {"approval": "manual"}, "crds": {"enabled": False}}
     (federation.folder / "data.yaml").write_text(yaml.safe_dump(values))
     releases.set_in_invitation(address=address)
@@ -147,8 +147,8 @@ def reinstall_and_sync(releases):
     federation, kubectl = releases.federation, kubectl_of(releases.federation.hub)
     files = releases.gateway_files()
     releases.stop("hub")
-    releases.at_hub(ADMIN, "Uninstall", slice(2, 3))
-    releases.at_hub(ADMIN, "Run a hub", FIRST)
+    releases.at_hub(INSTALLING, "Uninstall", slice(2, 3))
+    releases.at_hub(INSTALLING, "Install the chart", FIRST)
     releases.start_hub()
     site = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedSite", "metadata": {"name": "north"}, "spec": {}}
     for sync in ("apply", "replace"):
@@ -168,22 +168,22 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
         join(releases, old.address)
         reinstall_and_sync(releases)
 
-        add_values(folder / "hub.yaml", yaml_blocks(ADMIN, "Use your own CA")[0])
-        releases.at_hub(ADMIN, "Use your own CA")
+        add_values(folder / "hub.yaml", yaml_blocks(OPERATING, "Use your own CA")[0])
+        releases.at_hub(OPERATING, "Use your own CA")
         releases.start_hub()
         wait_until("the site has it", lambda: releases.gateway_files()["ca.crt"] == (folder / "own.crt").read_bytes())
 
         files = releases.gateway_files()
-        releases.at_hub(HOSPITALS, "Readmit a hospital", FIRST)
+        releases.at_hub(OPERATING, "Readmit a hospital", FIRST)
         releases.set_in_invitation(address=old.address)
-        releases.at_hospital(HOSPITALS, "Readmit a hospital", SECOND)
+        releases.at_hospital(OPERATING, "Readmit a hospital", SECOND)
         wait_until("a new key", lambda: releases.gateway_files()["tls.key"] != files["tls.key"])
         releases.wait_for_heartbeats()
 
         releases.set_in_invitation(address=new.address)
-        releases.at_hospital(ADMIN, "Change the hub's address", FIRST)
-        add_values(folder / "hub.yaml", yaml_blocks(ADMIN, "Change the hub's address")[1])
-        releases.at_hub(ADMIN, "Change the hub's address", SECOND)
+        releases.at_hospital(OPERATING, "Change the hub's address", FIRST)
+        add_values(folder / "hub.yaml", yaml_blocks(OPERATING, "Change the hub's address")[1])
+        releases.at_hub(OPERATING, "Change the hub's address", SECOND)
         releases.start_hub()
         old.target = "127.0.0.1:0"
         old.cut()
@@ -191,9 +191,9 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
         wait_until("the job's address", address, is_it=lambda seen: seen == "hub.example.net:443")
 
         (folder / "new-ca.crt").write_bytes(new_ca.ca.read_bytes())
-        releases.at_hub(ADMIN, "Change the API server's CA", slice(0, 2))
+        releases.at_hub(OPERATING, "Change the API server's CA", slice(0, 2))
         releases.set_in_invitation(ca=(folder / "hub-ca.crt").read_text())
-        releases.at_hospital(ADMIN, "Change the API server's CA", LAST)
+        releases.at_hospital(OPERATING, "Change the API server's CA", LAST)
         releases.wait_for_heartbeats()
         new.target = recertified.address
         new.cut()
@@ -201,14 +201,14 @@ def test_a_job_outlasts_every_procedure_at_its_hub(federation):
         federation.wait_for_site(state="Training")
         assert (len(jobs(hospital, home)), federation.get("brain")["status"]["attempt"]) == (1, 1)
 
-        releases.at_hub(BACKUP, "Backup")
+        releases.at_hub(OPERATING, "Back up")
         assert json.loads((folder / "hub.json").read_text())["items"][0]["metadata"]["name"] == "own-authority"
         assert yaml.safe_load((folder / "hub.yaml").read_text())["ingressProxy"] == {"host": "hub.example.net"}
-        releases.at_hub(ADMIN, "Uninstall", slice(0, 3))
+        releases.at_hub(INSTALLING, "Uninstall", slice(0, 3))
         wait_until("the trainer has stopped", lambda: not jobs(hospital, home))
         releases.stop("hub")
         releases.stop("site")
-    releases.at_hub(ADMIN, "Uninstall", slice(3, None))
+    releases.at_hub(INSTALLING, "Uninstall", slice(3, None))
     assert "fedward-site-north" not in names(hub, "/api/v1/namespaces")
     assert "fedward" not in kubectl_of(hub)(["get", "crd", "-o", "name"])
     assert "fedward-site-north" not in kubectl_of(hub)(["get", "clusterrole,clusterrolebinding", "-o", "name"])

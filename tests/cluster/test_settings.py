@@ -8,12 +8,13 @@ from hack.federation import helm
 from hack.federation.commands import environment, kubectl_of
 from hack.federation.operators import make
 from tests.cluster.conftest import control_plane
-from tests.cluster.hub_pages import ADMIN, HOSPITALS, write_hub_values
+from tests.cluster.hub_pages import INSTALLING, OPERATING, write_hub_values
 from tests.tutorials import add_values, commands, run, yaml_blocks
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
 
-JOINING, RESTORING = "how-to/hospital-admin.md", "how-to/back-up-a-site.md"
+JOINING, RESTORING = "how-to/hospital-admin.md", "how-to/operate-a-site.md"
+MONITORING = "how-to/monitoring.md"
 
 
 class Administrator:
@@ -49,7 +50,7 @@ def admin(tmp_path_factory):
             definition = {"metadata": {"name": f"{names['plural']}.{spec['group']}"}, "spec": spec}
             make(plane, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
         admin = Administrator(plane, folder)
-        admin.type(commands(ADMIN, "Run a hub")[0], "kubectl wait --for=condition=Established crd --all")
+        admin.type(commands(INSTALLING, "Install the chart")[0], "kubectl wait --for=condition=Established crd --all")
         admin.edit("data.yaml", *yaml_blocks(RESTORING, "Restore"))
         admin.type(*(each for each in commands(RESTORING, "Restore") if each.startswith("helm")))
         yield admin
@@ -72,32 +73,35 @@ def test_a_change_of_the_policy_undoes_no_earlier_procedure(admin):
 
     change_policy('"claimName": "restored-state"', '"claimName": "restored-audit"')
 
-    invitation = admin.edit("north.yaml", yaml_blocks(ADMIN, "Change the hub's address")[0])
-    admin.type(commands(ADMIN, "Change the hub's address")[0])
+    invitation = admin.edit("north.yaml", yaml_blocks(OPERATING, "Change the hub's address")[0])
+    admin.type(commands(OPERATING, "Change the hub's address")[0])
     change_policy("--hub=hub.example.net:443")
 
     admin.edit("north.yaml", yaml.safe_dump({"hub": {"ca": invitation["hub"]["ca"].replace("example", "SecondCA")}}))
-    admin.type(commands(ADMIN, "Change the API server's CA")[-1])
+    admin.type(commands(OPERATING, "Change the API server's CA")[-1])
     change_policy("SecondCA")
 
-    admin.edit("data.yaml", "monitoring: {enabled: true}")
-    admin.type(apply)
+    admin.edit("data.yaml", *yaml_blocks(MONITORING, "Turn monitoring on"))
+    admin.type(commands(MONITORING, "Turn monitoring on")[0])
     change_policy("FedwardGatewayClosed")
 
     admin.edit("north.yaml", "invitation: {token: second}")
-    admin.type(commands(HOSPITALS, "Readmit a hospital")[-1])
+    admin.type(commands(OPERATING, "Readmit a hospital")[-1])
     change_policy('"token": "c2Vjb25k"')
 
 
 def test_a_change_at_the_hub_keeps_the_settings_of_its_installation(admin):
-    apply, recover = commands(ADMIN, "Change a setting")
+    apply, recover = commands(INSTALLING, "Change a setting")
+    admin.edit("hub.yaml", *yaml_blocks(MONITORING, "Turn monitoring on"))
+    admin.type(commands(MONITORING, "Turn monitoring on")[1])
     admin.type("rm hub.yaml", recover)
-    admin.edit("hub.yaml", yaml_blocks(ADMIN, "Change the hub's address")[1])
+    admin.edit("hub.yaml", yaml_blocks(OPERATING, "Change the hub's address")[1])
     admin.type(apply)
 
     operator = admin.sees("deployment/fedward-hub-operator")
     for setting in ("hub.example.net", "registry.example.org/fedward", "--research-namespace=research"):
         assert setting in operator
+    assert "FedwardSiteOffline" in admin.sees("prometheusrules")
 
 
 @pytest.mark.parametrize("volume", ["state", "audit"])

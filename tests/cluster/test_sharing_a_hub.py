@@ -16,7 +16,12 @@ from fedward_cli.cluster.doctor import examine
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
 
-PAGE = "how-to/share-a-hub.md"
+PAGE = "how-to/hub-admin.md"
+COMMANDS = [
+    *tutorials.commands(PAGE, "Research namespaces"),
+    *tutorials.commands(PAGE, "Storage"),
+    *tutorials.commands(PAGE, "Add missing limits"),
+]
 MISSING_LIMITS = {"AllNamespaces", "IsolationNotVerified", "StorageNotFitted", "ConnectionsNotLimited"}
 CHART = helm.CHARTS["hub"]
 
@@ -49,7 +54,7 @@ class Release:
 
     def type(self, *words, may_fail=False):
         """Run the page's commands that contain these words, in the page's order."""
-        lines = [each for each in tutorials.commands(PAGE) if any(word in each for word in words)]
+        lines = [each for each in COMMANDS if any(word in each for word in words)]
         assert lines
         lines = [f"{each} || true" for each in lines] if may_fail else lines
         lines = [
@@ -156,7 +161,7 @@ def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_d
     printed = release.type("fedward doctor", may_fail=True)  # simulated nodes may not have started the pods yet
     assert all(reason in printed for reason in MISSING_LIMITS)
 
-    release.write_values("Research namespaces", "Hubs that lack these limits")
+    release.write_values("Research namespaces", "Add missing limits")
     release.type("helm upgrade")
     assert release.missing_limits() == set()
     wait_until("it is limited", lambda: not release.may("create", "jobs", federation.namespace))

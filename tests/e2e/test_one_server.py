@@ -125,7 +125,7 @@ def server(federation, tmp_path_factory):
 
 @pytest.fixture
 def bundle(federation, tmp_path):
-    """The folder of docs/how-to/one-server.md: the unpacked bundle, and k3s with its installer, helm and images."""
+    """The manual's folder for one server: the unpacked bundle, and k3s with its installer, helm and images."""
     downloaded = [Path(K3S) / name for name in ("k3s", "install.sh")]
     assert all(file.is_file() for file in downloaded), MISSING
     for name, archive in archives().items():

@@ -1,4 +1,4 @@
-"""The cluster tutorial and the page on images work as printed. They need empty clusters, so they run alone.
+"""The cluster tutorial and the commands for images work as printed. They need empty clusters, so they run alone.
 
 The nodes have the layers of most images already, and pull from the registry what they lack.
 """
@@ -25,6 +25,7 @@ from tests import tutorials
 
 pytestmark = pytest.mark.e2e
 
+HUB = "how-to/hub-admin.md"
 KINDS = "ns,crd,clusterrole,clusterrolebinding,validatingadmissionpolicy,validatingadmissionpolicybinding,csr"
 
 
@@ -126,7 +127,8 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
     hub = bare.hub
     hub.kubectl("create", "namespace", "research")
     before = inventory(hub)
-    push, push_again, upgrade, *_ = tutorials.commands("how-to/images.md")
+    (push,) = tutorials.commands(HUB, "Build the images")
+    push_again, upgrade = tutorials.commands(HUB, "Deploy a rebuilt image")
     environment = variables(hub, REGISTRY=registry)
 
     def wait_for_operator(printed):
@@ -147,7 +149,7 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
 
     with (clone / "operator/Dockerfile").open("a") as dockerfile:
         dockerfile.write("COPY LICENSE /fixed\n")
-    _, save = tutorials.commands("how-to/hub-admin.md", "Change a setting")
+    _, save = tutorials.commands(HUB, "Change a setting")
     pushed = tutorials.run([save, push_again, upgrade], clone, **environment)
     assert wait_for_operator(pushed) != first
 
@@ -177,9 +179,9 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
 
 
 def test_the_commands_for_a_hospital_without_internet_work(registry, clone):
-    commands = tutorials.commands("how-to/images.md")
+    commands = tutorials.commands(HUB, "Install offline (air-gapped)")
 
-    printed = tutorials.run(commands[commands.index("make bundle") :], clone, REGISTRY=registry, PYTHONPATH="")
+    printed = tutorials.run(commands, clone, REGISTRY=registry, PYTHONPATH="")
 
     digests = (clone / "bundle/charts/fedward-site/charts/common/files/digests.txt").read_text().split()
     assert [re.search(r"fedward-(\w+):", each)[1] for each in digests] == ["operator", "gateway", "trainer", "cli"]

@@ -21,7 +21,7 @@ from fedward_operator.site.admission import Pending
 
 pytestmark = [pytest.mark.process, needs_prometheus, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
 
-PAGE = "reference/alerts.md"
+PAGE = "how-to/monitoring.md"
 PATIENT = "Jane_Doe"
 UNAPPROVED = replace(SEEN, verdict=Pending("ApprovalPending", "a person has to approve the job"))
 FAILED = replace(SEEN, trainer=replace(JOB, failed=("BackoffLimitExceeded", f"cannot read {PATIENT}.nii.gz")))

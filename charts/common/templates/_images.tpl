@@ -48,7 +48,7 @@ NAME@DIGEST. They are not values, because an upgrade can reuse those. Another re
 
 WARNING: your values pin these images, so they may lack the fixes of this chart, version {{ $.Chart.AppVersion }}:
   {{ replace ", " "\n  " . }}
-See docs/how-to/images.md#pinned-images.
+See docs/how-to/hub-admin.md#pinned-images.
 {{- end }}
 {{- end }}
 
@@ -71,6 +71,6 @@ annotations:
 
 Warning: imageRegistry is empty, so nodes will ask Docker Hub for these images, which it does not have:
   {{ join ", " . }}
-Set imageRegistry to the registry that you pushed them to. See docs/how-to/images.md.
+Set imageRegistry to the registry that you pushed them to. See docs/how-to/hub-admin.md#build-the-images.
 {{- end }}
 {{- end }}

@@ -12,11 +12,16 @@ import pytest
 import yaml
 from tests import tutorials
 
-READERS = ("Hospital administrators", "Data-protection officers", "Hub administrators", "Upgrade")
-"""The entries of the how-to guides in mkdocs.yml."""
+READERS = ("Administer", "Protect patients")
+"""The tabs in mkdocs.yml whose how-to guides are covered."""
+SYMPTOMS = "how-to/symptoms.md"
+"""This page repeats commands of the others, so it is enough that a test takes them from there."""
 EXCEPTIONS = {
-    ("how-to/gpus.md", "On your own machine"): "takes a GPU; the first tutorial runs the same command on a CPU",
-    ("how-to/one-server.md", "Prepare"): "downloads k3s, Helm and NVIDIA's device plugin from the internet",
+    ("how-to/hospital-admin.md", "Prepare the server"): "downloads k3s, Helm and NVIDIA's device plugin",
+    ("how-to/monitoring.md", "Install Prometheus and Grafana"): "downloads kube-prometheus-stack",
+    ("how-to/monitoring.md", "Open a dashboard"): "takes Grafana",
+    ("how-to/monitoring.md", "Get alerts by e-mail"): "takes the Prometheus Operator; another test runs the receiver",
+    (SYMPTOMS, "Read the logs"): "takes real pods of a hub and a site with the manual's names",
 }
 """The sections whose commands no test executes, and why."""
 _READING = ("text", "yaml_blocks")
@@ -32,9 +37,8 @@ def pages_below(entry):
 
 def pages():
     navigation = (tutorials.ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
-    (guides,) = (each["How-to guides"] for each in yaml.safe_load(navigation) if "How-to guides" in each)
-    entries = {name: entry for each in guides for name, entry in each.items()}
-    return pages_below([entries[name] for name in READERS])
+    tabs = {name: entry for each in yaml.safe_load(navigation) for name, entry in each.items()}
+    return [page for page in pages_below([tabs[name] for name in READERS]) if page.startswith("how-to/")]
 
 
 def sections_taken_in(source):
@@ -90,6 +94,8 @@ def executed():
 def not_executed(page, heading):
     """List a section's commands that no test takes: those after a prompt, in a block without one, and in sentences."""
     taken = executed().get((page,), set()) | executed().get((page, heading), set())
+    if page == SYMPTOMS:
+        taken = all_executed_commands()
     found = [each for each in tutorials.commands(page, heading) if each not in taken]
     section = tutorials.text(page, heading)
     fence = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)

@@ -43,7 +43,7 @@ def weights(tmp_path):
 
 def stripped(weights):
     copy = weights.with_name(f"copy of {weights.name}")
-    (command,) = tutorials.commands("how-to/upgrading-older-releases.md", "Models of 0.5 show whose scans trained them")
+    (command,) = tutorials.commands("../CHANGELOG.md", "Models of 0.5 show whose scans trained them")
     fedward(*({"MODEL": weights, "COPY": copy}.get(each, each) for each in shlex.split(command)[1:]))
     return copy
 
@@ -51,7 +51,7 @@ def stripped(weights):
 def test_the_manuals_command_prints_the_digest_of_the_original(weights, tmp_path):
     original = hashlib.sha256(weights.read_bytes()).hexdigest()
     stripped(weights).replace(weights)
-    (command,) = tutorials.commands("how-to/models.md", "The folder")
+    (command,) = tutorials.commands("how-to/operate-a-site.md", "The model's files")
     tutorials.run([f"{command} > digest"], tmp_path)
     assert (tmp_path / "digest").read_text() == original
 

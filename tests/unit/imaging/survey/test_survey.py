@@ -203,5 +203,5 @@ def test_real_scans_are_told_apart_by_their_values(kind, shift, fits):
 
 
 def test_every_warning_is_in_the_manual():
-    page = (Path(__file__).parents[4] / "docs/reference/data-warnings.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/reference/troubleshooting.md").read_text(encoding="utf-8")
     assert [code for code in NoticeCode if f"`{code}`" not in page] == []
