@@ -1,4 +1,4 @@
-"""A MkDocs hook that shows the changelog, and each example to which the manual links, on a page of its own.
+"""A MkDocs hook that shows each example to which the manual links on a page of its own.
 
 A link such as `../../examples/demo.yaml` then works both in the repository and in the built site.
 """
@@ -19,25 +19,19 @@ search: {{exclude: true}}
 ````{language}
 {code}````
 """
-_CHANGELOG = "CHANGELOG.md"
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Add a page for each linked example, and one for the changelog."""
+    """Add a page for each linked example."""
     root = Path(config.docs_dir).parent
     names = {name for page in files.documentation_pages() for name in _LINK.findall(page.content_string)}
     for name in sorted(names):
         source = root / name
         page = _PAGE.format(name=name, language=source.suffix.removeprefix("."), code=source.read_text("utf-8"))
         files.append(File.generated(config, f"{name}.md", content=page))
-    changes = (root / _CHANGELOG).read_text("utf-8").replace("](docs/", "](../")
-    page = f"---\nsearch: {{exclude: true}}\n---\n{changes}"
-    files.append(File.generated(config, "reference/changelog.md", content=page))
     return files
 
 
 def on_page_markdown(markdown: str, **_: object) -> str:
     """Point the links to those pages."""
-    markdown = markdown.replace(f"](../../{_CHANGELOG}", "](../reference/changelog.md")
-    markdown = markdown.replace(f"](../{_CHANGELOG}", "](reference/changelog.md")
     return _LINK.sub(r"](../\1.md)", markdown)

@@ -1,4 +1,4 @@
-"""A MkDocs hook that keeps the addresses of the manual from before it had folders.
+"""A MkDocs hook that keeps the addresses of removed pages, and those from before the manual had folders.
 
 `/privacy/#scores` leads to `/explanation/privacy/#scores`. File names must therefore be unique across the folders.
 """
@@ -10,14 +10,58 @@ from mkdocs.config.defaults import MkDocsConfig
 _MERGED = {
     "cli": "reference/commands",
     "cluster": "reference/resources",
-    "daily-work": "how-to/researcher",
-    "frameworks": "how-to/training-programs",
+    "daily-work": "how-to/train",
+    "explanation/configuration": "how-to/train",
+    "explanation/patients-and-splits": "how-to/data",
+    "explanation/queue": "explanation/architecture",
+    "explanation/round": "explanation/architecture",
+    "how-to/add-a-hospital": "how-to/operate-a-hub",
+    "how-to/annotations": "how-to/labels",
+    "how-to/back-up-a-site": "how-to/operate-a-site",
+    "how-to/back-up-the-hub": "how-to/operate-a-hub",
+    "how-to/choose-a-policy": "explanation/privacy",
+    "how-to/contributor": "project/contributing",
+    "how-to/data-check": "how-to/data",
+    "how-to/existing-weights": "how-to/train",
     "how-to/frameworks": "how-to/training-programs",
+    "how-to/gitops": "how-to/gpus",
+    "how-to/images": "how-to/hub-admin",
+    "how-to/label-values": "how-to/labels",
+    "how-to/large-models": "how-to/cluster-job",
+    "how-to/missing-sequences": "how-to/labels",
+    "how-to/models": "how-to/operate-a-site",
+    "how-to/monai-bundles": "how-to/training-programs",
+    "how-to/network-policies": "how-to/gpus",
+    "how-to/one-server": "how-to/hospital-admin",
+    "how-to/onnx": "how-to/predict",
+    "how-to/reports": "how-to/evaluation",
+    "how-to/researcher": "how-to/train",
+    "how-to/retention": "how-to/approving",
+    "how-to/share-a-hub": "how-to/hub-admin",
+    "how-to/simulate-hospitals": "how-to/compare",
+    "how-to/some-slices": "how-to/labels",
+    "how-to/upgrading-older-releases": "reference/changelog",
+    "how-to/withdrawal": "how-to/approving",
+    "how-to/wrong-labels": "how-to/poor-score",
     "labels": "how-to/classification",
-    "links": "how-to/large-models",
-    "monitoring": "reference/alerts",
+    "links": "how-to/cluster-job",
+    "reference/audit-log": "explanation/threat-model",
+    "reference/classifier": "reference/methods",
+    "reference/cohorts": "how-to/approving",
+    "reference/configuration-rules": "reference/methods",
+    "reference/data-warnings": "reference/troubleshooting",
+    "reference/dicom-series": "how-to/dicom",
+    "reference/findings": "reference/troubleshooting",
+    "reference/glossary": ".",
+    "reference/label-check": "reference/methods",
+    "reference/membership": "explanation/threat-model",
+    "reference/released-data": "explanation/threat-model",
+    "reference/segmentation": "reference/methods",
+    "reference/statistical-methods": "reference/methods",
     "researcher-cluster": "how-to/cluster-job",
-    "tracking": "how-to/reports",
+    "tracking": "how-to/evaluation",
+    "tutorials/tutorial": "tutorials/first-model",
+    "tutorials/tutorial-classification": "how-to/classification",
 }
 """Pages that were renamed or became part of another."""
 
@@ -33,9 +77,10 @@ _REDIRECT = """<!doctype html>
 
 
 def on_post_build(config: MkDocsConfig) -> None:
-    """Write a redirect to each page, at the address that lacks the page's folder."""
+    """Write a redirect at each removed page's address, and at each address without its folder."""
     docs = Path(config.docs_dir)
     targets = {page.stem: f"{page.parent.name}/{page.stem}" for page in docs.glob("*/[a-z]*.md")}
+    targets |= {Path(name).name: target for name, target in _MERGED.items()}
     for name, target in (targets | _MERGED).items():
         folder = Path(config.site_dir) / name
         folder.mkdir(parents=True, exist_ok=True)

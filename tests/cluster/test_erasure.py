@@ -21,7 +21,7 @@ from fedward_operator import conditions, naming
 
 pytestmark = pytest.mark.cluster
 
-PAGE = "how-to/withdrawal.md"
+PAGE = "how-to/approving.md"
 KUBECTL = """#!/bin/sh
 [ "$1" = exec ] || exec {kubectl} "$@"
 while [ "$1" != /state ]; do shift; done
@@ -61,8 +61,8 @@ def test_the_volume_of_a_job_without_a_cohort_is_deleted_once_the_job_has_ended(
     show, erase = (
         shlex.split(command.replace("-n fedward", f"-n {north}"))[1:]
         for (command,) in (
-            tutorials.commands(PAGE, "2. See what is held"),
-            tutorials.commands(PAGE, "3. Erase the copies"),
+            tutorials.commands(PAGE, "2. See which jobs and models used the patient"),
+            tutorials.commands(PAGE, "3. Delete the patient's data (right to erasure)"),
         )
     )
     job = f"{federation.namespace}/brain"
@@ -94,7 +94,7 @@ def test_the_manuals_check_warns_of_an_opt_out_that_fits_nobody(tmp_path, line, 
             (tmp_path / folder).mkdir(exist_ok=True)
             Image.fromarray(values).save(tmp_path / f"{folder}/P00{number}.png")
     (tmp_path / "opt-out.txt").write_text(f"{line}\n")
-    (command,) = tutorials.commands(PAGE, "1. Keep the patient out of jobs")
+    (command,) = tutorials.commands(PAGE, "1. Exclude the patient (opt-out)")
 
     printed = fedward(*(each.replace("/data/liver", str(tmp_path)) for each in shlex.split(command)[1:]))
 

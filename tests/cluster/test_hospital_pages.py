@@ -162,7 +162,7 @@ def restored_values(north):
 
 def test_every_addition_to_the_values_takes_effect(north, restored_values):
     rows = re.findall(r"^\|.*\| `(.*)` \|$", text(JOINING, "Policy"), re.MULTILINE)
-    (ending,) = map(yaml.safe_load, yaml_blocks("how-to/retention.md", "When a study ends"))
+    (ending,) = map(yaml.safe_load, yaml_blocks("how-to/approving.md", "End a study (data retention)"))
     rows.append(f"retentionDays: {ending['spec']['retentionDays']}")
     rows += yaml_blocks(JOINING, "Train only at night")
     values = north.add_values(*(f"policy: {{{row}}}" for row in rows), *yaml_blocks(JOINING, "Firewall"))

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 from hack.releases import RELEASES
+from mkdocs.commands.build import build
 from mkdocs.config import load_config
 from tests import releases
 
@@ -19,7 +20,8 @@ from fedward_server.state import Phase
 
 ROOT = Path(__file__).resolve().parents[3]
 TROUBLESHOOTING = ROOT / "docs/reference/troubleshooting.md"
-PAGES = sorted([*ROOT.glob("*.md"), ROOT / "hack/kube/README.md", *(ROOT / "docs").rglob("*.md")])
+READMES = [ROOT / folder / "README.md" for folder in ("bench", "hack/kube", "tests")]
+PAGES = sorted([*ROOT.glob("*.md"), *READMES, *(ROOT / "docs").rglob("*.md")])
 OPERATOR = ROOT / "operator/fedward_operator"
 SOURCES = [
     *(path for path in sorted(OPERATOR.rglob("*.py")) if path.name != "reasons.py"),
@@ -179,26 +181,60 @@ def test_todays_messages_and_charts_link_to_pages_without_a_detour():
     assert {link for link in found if link.count("/") == 1 or not has_target(link, ROOT / "README.md")} == set()
 
 
-def test_the_site_redirects_each_address_from_before_the_folders(tmp_path):
-    config = load_config(str(ROOT / "mkdocs.yml"), site_dir=str(tmp_path))
-    config.hooks["scripts/redirects.py"].on_post_build(config)
+def test_the_index_and_the_menu_list_every_page():
+    docs = ROOT / "docs"
+    pages = {str(page.relative_to(docs)) for page in docs.glob("*/*.md") if "This page has moved" not in page.read_text()}
+    menu = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
 
-    for name in {page.stem for page in releases.unpacked("0a8502be").glob("docs/*.md")} - {"index"}:
-        [page] = ROOT.glob(f"docs/*/{name}.md")
-        assert f'"../{page.parent.name}/{name}/" + location.hash' in (tmp_path / name / "index.html").read_text()
+    assert pages - set(links(docs / "README.md")) == set()
+    assert pages - set(menu.split()) == set()
 
 
-def test_the_site_redirects_a_page_that_became_part_of_another(tmp_path):
-    config = load_config(str(ROOT / "mkdocs.yml"), site_dir=str(tmp_path))
-    config.hooks["scripts/redirects.py"].on_post_build(config)
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("site")
+    build(load_config(str(ROOT / "mkdocs.yml"), site_dir=str(folder)))
+    return folder
 
-    assert '"../reference/alerts/" + location.hash' in (tmp_path / "monitoring/index.html").read_text()
-    assert '"../../how-to/training-programs/"' in (tmp_path / "how-to/frameworks/index.html").read_text()
+
+def opened(site, address):
+    """Return the file that a browser shows for an address, after a redirect that keeps the anchor."""
+    page = site / address / "index.html"
+    redirect = re.search(r'location\.replace\("(.+)" \+ location\.hash', page.read_text())
+    return (page.parent / redirect[1] / "index.html").resolve() if redirect else page
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_site_keeps_a_releases_pages_and_the_anchors_of_its_messages(site, release):
+    tree = releases.unpacked(release)
+    pages = {str(page.relative_to(tree)) for page in tree.glob("docs/**/*.md") if page.stem not in ("index", "README")}
+    lost = set()
+    for link in pages | printed_links(tree):
+        path, _, anchor = link.partition("#")
+        shown = opened(site, path.removeprefix("docs/").removesuffix(".md")).read_text()
+        if (f'id="{anchor}"' if anchor else "<article") not in shown:
+            lost.add(link)
+    assert lost == set()
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("address", "page"),
+    [
+        ("privacy", "explanation/privacy"),
+        ("monitoring", "how-to/monitoring"),
+        ("how-to/frameworks", "how-to/training-programs"),
+        ("one-server", "how-to/hospital-admin"),
+    ],
+)
+def test_the_site_redirects_an_old_address_to_the_page_with_its_topic(site, address, page):
+    assert opened(site, address) == site / page / "index.html"
 
 
 def test_every_policy_in_the_documentation_is_valid():
     found = list(policies())
-    assert {"hospital-admin.md", "researcher.md"} <= {page for page, _ in found}
+    assert {"hospital-admin.md", "train.md"} <= {page for page, _ in found}
     for _, spec in found:
         SitePolicySpec.model_validate(spec)
 

@@ -24,6 +24,8 @@ ANSWERS = {
     "DatasetUnreadable": "reasons/",
     "ε": "noise/",
     "gateway.state.size": "volume/",
+    "size": "volume/",
+    "unreadable": "reasons/",
     "--test-fraction": "patients/",
 }
 

@@ -97,7 +97,7 @@ def test_only_the_tables_and_a_tasks_own_modules_ask_for_it():
     ]
 
     assert len(files) > 300
-    assert not found, 'see "A task" in docs/how-to/contributor.md:\n' + "\n".join(found)
+    assert not found, "see the docstring of fedward_protocol/tasks.py:\n" + "\n".join(found)
 
 
 @pytest.mark.parametrize(

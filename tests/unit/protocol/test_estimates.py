@@ -1,6 +1,6 @@
 """Intervals against simulations with a known truth, and pooled scores against scikit-learn.
 
-With -s the tests print the figures of docs/reference/statistical-methods.md.
+With -s the tests print the figures of bench/README.md.
 """
 
 from dataclasses import replace
