@@ -1,6 +1,10 @@
 """The processes at a hospital: the gateway, which has the key, and the trainer, which reads the data.
 
 This package is internal, and offers programs nothing. CONTRIBUTING.md says how its released names are kept.
+
+To let something new leave a hospital, add it to `federation.proto` and run `make wire`. Name it in
+`gateway.limits.egress`, and give it a rule in `gateway.limits.disclosure`. Describe it in `fedward_cli.study.leaving`
+and in the manual's threat model. A new stored file needs its kind in `tests/process/stored_files.py`.
 """
 
 from fedward_protocol import moved

@@ -1,4 +1,7 @@
-"""The entry point of automatic configuration: fill in the settings that a job leaves out."""
+"""The entry point of automatic configuration: fill in the settings that a job leaves out.
+
+To add a rule, call `draft.choose(field, value, reason)` in the module for its topic. `fedward plan` prints the reason.
+"""
 
 from __future__ import annotations
 

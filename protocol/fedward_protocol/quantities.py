@@ -1,4 +1,7 @@
-"""Quantities as Kubernetes writes them, and the environment variables that hold a size or a count."""
+"""Quantities as Kubernetes writes them, and the environment variables that hold a size or a count.
+
+They are parsed here so that the command does not depend on the package `kubernetes`.
+"""
 
 from __future__ import annotations
 

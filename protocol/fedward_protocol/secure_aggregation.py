@@ -5,6 +5,9 @@ https://eprint.iacr.org/2017/281
 
 An update is a vector of 32-bit integers. Its word 0 is the number of training cases, the others are the weighted values
 in the order of the update's layout. Sums and masks are taken modulo 2³².
+
+The secret sharing is our own, because `cryptography` has none and PyCryptodome shares only 16 bytes. Flower's SecAgg+
+draws its masks from a seed of 32 bits, which a hub can try out.
 """
 
 from __future__ import annotations

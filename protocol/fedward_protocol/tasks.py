@@ -1,4 +1,18 @@
-"""The built-in tasks. Code that differs between tasks reads the differences from their `BuiltInTask`."""
+"""The built-in tasks. Code that differs between tasks reads the differences from their `BuiltInTask`.
+
+A new task, such as `regression`, is a row in five tables, whose classes describe their fields:
+
+1. Here, its name in `TaskName` and a `BuiltInTask` in `TASKS`.
+2. In `fedward_autoconfig.tasks`, its `TaskRules`. They choose the channels, network, patch and rounds. They follow or
+   refuse each field that names no task, because the model card lists such a field as used.
+3. In `fedward_imaging.datasets.tasks`, its reader of labels, which needs no torch and quotes no cell in an error. If
+   the data have neither masks nor classes, `find_any` must recognise them too, since an inspection has no job.
+4. In `fedward_cli.records.result`, a `TaskRecord`, and a field of `Result` that is excluded while it is unset.
+5. In `fedward_cli.tasks`, its `TaskCommands`, which write its texts, record and bundle.
+
+All other code goes into files with the task's name in their path, like those of classification: the network in
+`fedward_imaging`, the program in `fedward_node.trainer.programs`, and `predict` in `fedward_cli.prediction`.
+"""
 
 from __future__ import annotations
 

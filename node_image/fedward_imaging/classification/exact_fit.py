@@ -6,6 +6,9 @@ compute the same next point from it, also after a restart or a missed round.
 
 The penalty falls in stages, each of which starts from the solution before. The hub evaluates the end of each stage on
 the validation patients, and so chooses the penalty when it selects the model.
+
+The solvers of SciPy and torch call the objective in a loop, but here each call is a round. Newton's method would need
+fewer rounds, but a small site's Hessian discloses its features.
 """
 
 from __future__ import annotations

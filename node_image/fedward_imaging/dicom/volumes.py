@@ -1,4 +1,8 @@
-"""Read DICOM slices into a volume, with values in their physical unit and on a rectangular grid."""
+"""Read DICOM slices into a volume, with values in their physical unit and on a rectangular grid.
+
+The libraries fall short here: SimpleITK distorts tilted CT, dcm2niix mis-scales a PET with a slope for each slice, and
+highdicom refuses a series without a frame of reference.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Read an image file of any supported format."""
+"""Read an image file of any supported format.
+
+To add a format, write a reader that returns an `ImageFile`, and add its ending to `formats.ENDINGS`. Call it from
+`_read`, and read only the header in `_read_grid`. If an image is several files, list them in `companions`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Caches of objects, kept current by list and watch."""
+"""Caches of objects, kept current by list and watch.
+
+The asyncio client of `kubernetes` has no informer. Objects stay dictionaries, because decoding one into the client's
+classes costs 1 ms.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""The plan: everything that the parties of a job agree on."""
+"""The plan: everything that the parties of a job agree on.
+
+To add a field of a job:
+
+1. Put it into its section here if an aggregator, gateway or trainer reads it, or else into `fedward_operator.api.job`.
+2. Give it a default and `exclude_if`, because older sites reject a plan with unknown fields.
+3. Add a `Capability` with its first release. If that row names the field, the hub explains why a site cannot have it.
+4. If only some tasks use it, mark it with `AppliesTo`. Refusals, the model card and the reference follow from that.
+"""
 
 from fedward_protocol.plan.aggregation import (
     Aggregation,

@@ -1,4 +1,8 @@
-"""The table of well-known metrics. Selection, intervals, terminal and report take a metric's properties from it."""
+"""The table of well-known metrics. Selection, intervals, terminal and report take a metric's properties from it.
+
+To add a metric, add a row to `METRICS`. For segmentation to report it, give the row a `region_rank`, and add its
+function to `_MEASURES` in `fedward_imaging.segmentation.scores`.
+"""
 
 from __future__ import annotations
 

@@ -183,7 +183,9 @@ def test_todays_messages_and_charts_link_to_pages_without_a_detour():
 
 def test_the_index_and_the_menu_list_every_page():
     docs = ROOT / "docs"
-    pages = {str(page.relative_to(docs)) for page in docs.glob("*/*.md") if "This page has moved" not in page.read_text()}
+    pages = {
+        str(page.relative_to(docs)) for page in docs.glob("*/*.md") if "This page has moved" not in page.read_text()
+    }
     menu = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
 
     assert pages - set(links(docs / "README.md")) == set()

@@ -2,6 +2,10 @@
 
 The histograms already give the hub the diagonal, and the sum of each row and column. A cell of few patients can
 therefore follow from the other cells by subtraction, so these are checked as well.
+
+With `minCases`, cells leave only with the test, because the matrices of two rounds can differ by one patient. They are
+taken from the largest down. A cell leaves if it has enough patients, if the hidden cells of its row and of its column
+have enough together or none, and if subtraction then reveals nothing further about a smaller cell.
 """
 
 from __future__ import annotations

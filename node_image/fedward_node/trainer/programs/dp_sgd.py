@@ -1,4 +1,8 @@
-"""DP-SGD: differential privacy for each patient (Abadi et al., 2016, https://arxiv.org/abs/1607.00133)."""
+"""DP-SGD: differential privacy for each patient (Abadi et al., 2016, https://arxiv.org/abs/1607.00133).
+
+Opacus computes a whole batch's gradients at once. This computes them one after the other, in the memory of plain
+training.
+"""
 
 from __future__ import annotations
 
