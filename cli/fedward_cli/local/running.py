@@ -1,0 +1,423 @@
+"""One attempt of a local run: start its processes, show their progress, and write the result."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import signal
+import tempfile
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from fedward.initial import describe_left_out
+from fedward.preparation import PREPARED, prepared_share
+from fedward.sockets import socket_root
+from fedward_cli.data.copies import changed_sources
+from fedward_cli.folders.run import Attempt, Folder
+from fedward_cli.jobs.findings import SiteData
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.machine import disk_shortage
+from fedward_cli.jobs.traffic import FirstModel, noise_warning
+from fedward_cli.local import devices, extras
+from fedward_cli.local.continuation import consequences
+from fedward_cli.local.credentials import issue_certificates, write_job_tokens
+from fedward_cli.local.erasure import erase_departed
+from fedward_cli.local.insight import has_synthetic_data, with_insight
+from fedward_cli.local.near_copies import record_near_copies
+from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, record_data
+from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor
+from fedward_cli.observation import unchanged
+from fedward_cli.observation.observe import History, observe
+from fedward_cli.observation.outcome import Ending, deliver, result_of, with_delivered_file
+from fedward_cli.observation.progress import of_status, with_preparation
+from fedward_cli.records import (
+    Problem,
+    Result,
+    read_closed,
+    read_result,
+)
+from fedward_cli.report import write_report
+from fedward_cli.report.findings import write_result
+from fedward_cli.tasks import commands_of
+from fedward_cli.terminal.view import View
+from fedward_cli.tracking.points import TensorBoard
+from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
+from fedward_operator import reasons
+from fedward_protocol.reasons import Reason, describe
+from fedward_protocol.scores.overall import direction_warning
+from fedward_protocol.text import listed
+from fedward_protocol.wire import federation_pb2 as pb
+
+COMPLETED, FAILED = 0, 3
+"""Exit codes of an aggregator that has finished."""
+REFUSED = 4
+"""Exit code of a trainer that cannot take part."""
+_ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.MASKS_LOST, Reason.DEADLINE_EXCEEDED, Reason.CANCELLED)
+"""The reasons for dismissing a site that concern the whole job, and are no fault of that site."""
+_GRACE_S = 5.0
+"""How long processes may take to finish by themselves once the job is over."""
+_POLL_S = 2.0
+_STOP_POLL_S = 0.2
+_START_POLL_S = 0.02
+
+_Task = asyncio.Task[int]
+
+
+@dataclass(slots=True)
+class Run:
+    """One attempt of a local run, which starts the processes, watches them and writes the result."""
+
+    folder: Folder
+    job: JobFile
+    attempt: Attempt
+    view: View
+    on_metrics: Callable[[Iterable[str]], None]
+    stop: threading.Event
+    cautions: list[str]
+    """The warnings that noise or privacy filters may keep the model from learning much."""
+    site_data: SiteData | None
+    started_at: datetime = field(default_factory=lambda: datetime.now(UTC))
+    history: History = field(init=False)
+    supervisor: Supervisor = field(init=False)
+    tensorboard: TensorBoard = field(init=False)
+    lost: dict[str, Problem] = field(default_factory=dict)
+    """Why a site can no longer take part, by its name."""
+    refusals: dict[str, int] = field(default_factory=dict)
+    is_synthetic: bool = False
+    devices: tuple[str, ...] = ()
+    forkserver: Path | None = None
+    """The socket of the fork server that has imported torch, once it runs. The examples use it too."""
+
+    async def supervised(self, before: Result | None, *, report: bool) -> Result:
+        """Run the training, then write the example slices and the report, and return the result.
+
+        `before` is the result of an earlier attempt that has completed, in which case training is skipped. A signal
+        such as Ctrl-C stops the work with the state `Stopped`, and a second signal kills the processes.
+        """
+        self.history = History(self.folder.out)
+        with Supervisor(self.job.job.spec.backoff_limit, self._crashed) as self.supervisor:
+            working = asyncio.ensure_future(self._work(before, report=report))
+
+            def interrupt() -> None:
+                if working.cancelling():
+                    self.supervisor.kill()
+                else:
+                    working.cancel()
+
+            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                with contextlib.suppress(ValueError, RuntimeError):  # not in the main thread
+                    asyncio.get_running_loop().add_signal_handler(number, interrupt)
+            stopping = asyncio.ensure_future(_cancel_when(self.stop, working))
+            try:
+                return await working
+            except asyncio.CancelledError:
+                if before or self.history.status.state == "Completed":  # only the extras were interrupted
+                    return read_result(self.folder.out).model_copy(update={"state": "Stopped"})
+                return self._write(Ending("Stopped", datetime.now(UTC)))
+            finally:
+                stopping.cancel()
+                extras.write_label_pages(self.folder, self.attempt.plan)
+
+    async def _work(self, before: Result | None, *, report: bool) -> Result:
+        async with AsyncExitStack() as afterwards:
+            if before:
+                self.view.say(f"{self.attempt.plan.job.name} has completed before")
+                result = mark_if_outdated(before, self.folder, self.job.data_folders())
+            else:
+                self.is_synthetic = has_synthetic_data(self.job)
+                self.devices = devices.of_all_attempts(self.folder, self.attempt.plan)
+                self._announce()
+                self.tensorboard = TensorBoard(self.folder.out, self.attempt.plan.evaluation.metric)
+                self.tensorboard.write(self.history.records, read_closed(self.folder.out))
+                data = self.job.data_folders()
+                for problem in await asyncio.to_thread(changed_sources, data.values(), self.folder.out):
+                    self.view.say(f"warning: {problem.detail}. {problem.remedy}")
+                result = await self._federate(afterwards)
+                if result.state == "Completed":
+                    await asyncio.to_thread(record_data, result, self.folder, data)
+                    result = await asyncio.to_thread(mark_outdated_copies, result, self.folder, data)
+            if result.state == "Completed":
+                await self._add_extras(report=report)
+        return result
+
+    def _announce(self) -> None:
+        plan, say = self.attempt.plan, self.view.say
+        rounds = f"{plan.rounds.count} round{'' if plan.rounds.count == 1 else 's'}"
+        again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
+        names = [f"{site} (external)" if plan.is_external(site) else site for site in plan.sites]
+        work = rounds if plan.rounds.count else "evaluation"
+        scans = ", on synthetic scans" if self.is_synthetic else ""
+        say(f"{plan.job.name}{again}: {work} at {listed(names)}{scans}")
+        if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
+            say(f"configured automatically: {plan.model.network.name}, {commands.settings(plan)}")
+        say(devices.announcement(plan))
+        if self.job.inherited:
+            say(f"taken from model.initial: {', '.join(self.job.inherited)}")
+        if warning := direction_warning(plan.evaluation, plan.data.regions):
+            say(f"warning: {warning}")
+
+    async def _add_extras(self, *, report: bool) -> None:
+        plan, say = self.attempt.plan, self.view.say
+        sites = {site: self.job.data_folder(site) for site in plan.training_sites}
+        train = extras.trainer(self.folder, self.supervisor, say, self.forkserver)
+        if plan.model.is_built_in and report:
+            await extras.draw_examples(self.folder, plan, sites, train)
+        if (self.folder.bundle / "load.py").exists():
+            await extras.write_checkpoint(self.folder, self.supervisor, say, self.forkserver)
+        if report:
+            extras.write_label_pages(self.folder, plan)  # the report links only to pages that exist
+            await asyncio.to_thread(write_report, self.folder.out)
+
+    async def _federate(self, afterwards: AsyncExitStack) -> Result:
+        """Train the federation and deliver its model. The fork servers run until `afterwards` is closed."""
+        plan, now = self.attempt.plan, datetime.now(UTC)
+        sockets = afterwards.enter_context(tempfile.TemporaryDirectory(prefix="fedward-", dir=socket_root()))
+        socket = Path(sockets, "programs")
+        with Ports() as ports:
+            addresses = Addresses(
+                ports.reserve(),
+                {site: ports.reserve() for site in plan.sites},
+                {name: ports.reserve() for name in ("aggregator", *(f"gateway-{site}" for site in plan.sites))},
+            )
+            self.on_metrics(addresses.metrics.values())
+            hub = issue_certificates(self.folder, plan, now)
+            write_job_tokens(self.folder, self.job, self.attempt, addresses.aggregator, now)
+            self._write(Ending("Running"))
+            commands = Commands(self.folder, self.attempt, addresses, socket)
+            await self._start_forkservers(commands, afterwards)
+            tasks = self._start(commands)
+            observer = asyncio.ensure_future(
+                observe(addresses.aggregator, hub, plan, self.attempt.number, self._observed)
+            )
+            watching = (self._watch_disk(), self._watch_loaders(), self._watch_preparation())
+            watchers = [asyncio.ensure_future(each) for each in watching]
+            try:
+                failure = await self._wait(tasks, observer)
+            finally:
+                await _stop(*watchers, observer, *tasks.values())
+        await asyncio.to_thread(erase_departed, self.folder)
+        problems = tuple(self.lost.values())
+        if failure:
+            if self.folder.refusal("initialise") and not self.folder.initial.exists():
+                self.view.say(f"no first model was created; the end of the log:\n{self.folder.tail('initialise')}")
+            return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
+        problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
+        problems += tuple(self._first_model_problems())
+        cautions = (*self.cautions, *self.job.cautions(plan))
+        problems += tuple(Problem.of(reasons.SETTINGS_DOUBTFUL, each) for each in cautions)
+        problems += tuple(consequences(self.folder, plan))
+        self.tensorboard.write(self.history.records, [], is_over=True)
+        parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
+        return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
+
+    async def _start_forkservers(self, commands: Commands, afterwards: AsyncExitStack) -> None:
+        """Start the fork servers, which let the run's processes start faster, and wait until they listen.
+
+        If a server exits, processes are started without it. Closing `afterwards` stops the servers.
+        """
+        missing = commands.forkservers()
+        servers = {socket: asyncio.ensure_future(self.supervisor.run(each)) for socket, each in missing.items()}
+        afterwards.push_async_callback(_stop, *servers.values())
+        for socket, server in servers.items():
+            while not (socket.exists() or server.done()):
+                await asyncio.wait({server}, timeout=_START_POLL_S)
+        self.forkserver = commands.programs_socket
+
+    def _first_model_problems(self) -> Iterator[Problem]:
+        """Yield warnings about the job's initial model.
+
+        One is given if noise would change tensors that the training program has frozen, and one if some tensors of
+        `model.initial` could not be loaded.
+        """
+        if not (self.folder.initial.exists() and self.folder.tensor_roles.exists()):
+            return
+        model = FirstModel.read(self.folder.initial, self.folder.tensor_roles)
+        required = {site: policy.spec.privacy.required_filters for site, policy in self.job.policies.items()}
+        if warning := noise_warning(self.attempt.plan, model, required):
+            yield Problem.of("FrozenTensorsChanged", warning)
+        if model.left_out:
+            yield Problem(reason="InitialTensorsLeftOut", detail=describe_left_out(model.left_out))
+
+    async def _watch_disk(self) -> None:
+        """Report a full disk: the round stalls, and the processes may not even be able to log that."""
+        was_full = False
+        while True:
+            shortage = disk_shortage(self.folder.out, self.history.status.latest.nbytes)
+            if shortage and not was_full:
+                self.view.say(f"warning: {shortage}")
+            was_full = shortage is not None
+            await asyncio.sleep(_POLL_S)
+
+    async def _watch_loaders(self) -> None:
+        """Keep watching for sites whose GPU mostly waits for data, and show a warning for each.
+
+        A trainer signals this by creating a marker file in its folder, which is deleted here.
+        """
+        while True:
+            for site in self.attempt.plan.sites:
+                with contextlib.suppress(FileNotFoundError):
+                    (self.folder.trainer(site) / WAITS_FOR_DATA).unlink()
+                    self.view.say(f"warning: at {site}, {WAITS_FOR_DATA_WARNING}")
+            await asyncio.sleep(_POLL_S)
+
+    async def _watch_preparation(self) -> None:
+        """Redraw the progress at regular intervals while any site has not connected to the aggregator yet.
+
+        Such a site is still reading its cases, which causes no status message that would redraw the progress.
+        """
+        while True:
+            await asyncio.sleep(_POLL_S)
+            if any(not site.last_seen for site in self.history.status.sites):
+                self._show()
+
+    def _start(self, commands: Commands) -> dict[str, _Task]:
+        """Start everything at once; each process waits for what it needs."""
+
+        def start(command: Any, final: Any) -> _Task:
+            return asyncio.get_running_loop().create_task(self.supervisor.keep(command, final))
+
+        tasks = {"aggregator": start(commands.aggregator(), (COMPLETED, FAILED))}
+        if not self.folder.initial.exists():
+            # It depends on the plan alone, so it would fail again with the same exit code.
+            tasks["initialise"] = start(commands.initialise(), range(256))
+        for site in self.attempt.plan.sites:
+            (self.folder.program(site) / PREPARED).unlink(missing_ok=True)  # of an earlier attempt
+            tasks[f"gateway-{site}"] = start(commands.gateway(site), ())
+            tasks[f"trainer-{site}"] = start(commands.trainer(site, self.job.data_folder(site)), (0, REFUSED))
+        return tasks
+
+    async def _wait(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:
+        """Wait until the job has ended; return why it failed, or None if it has completed."""
+        initialise = tasks.get("initialise")
+        await self._wait_while_viable(tasks, observer)
+        if initialise and _has_failed(initialise):
+            return self._failure("initialise")
+        failure = await self._outcome(tasks, observer)
+        if failure and initialise:
+            # Without a first model the sites fail too, perhaps before the process that creates it.
+            await asyncio.wait({initialise}, timeout=_GRACE_S)
+            if _has_failed(initialise):
+                return self._failure("initialise")
+        return failure
+
+    async def _wait_while_viable(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> None:
+        """Wait until the aggregator has ended, creating the initial model has failed, or too few sites are left."""
+        aggregator = tasks["aggregator"]
+        initialise = tasks.get("initialise")
+        pending: set[asyncio.Future[Any]] = {observer, *tasks.values()}
+        while not aggregator.done():
+            ended, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            if observer.done():
+                observer.result()  # raises if the records cannot be written
+            if initialise and _has_failed(initialise):
+                return
+            if initialise in ended:
+                for problem in self._first_model_problems():
+                    self.view.say(f"warning: {problem.detail}")
+            if self._count_sites(tasks) < self.attempt.plan.rounds.quorum:
+                # The aggregator may notice the same, and its reason is then the better one.
+                await asyncio.wait({aggregator}, timeout=_GRACE_S)
+                if not self.history.status.ended_early:  # otherwise the sites that are left evaluate the model
+                    return
+
+    async def _outcome(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:
+        """Return why a job that is over has failed, or None if it has completed."""
+        plan = self.attempt.plan
+        aggregator = tasks["aggregator"]
+        if not aggregator.done():
+            left = self._count_sites(tasks)
+            detail = f"{left} of {len(plan.training_sites)} sites are left, the quorum is {plan.rounds.quorum}"
+            return Problem(reason=Reason.QUORUM_LOST, detail=detail)
+        if aggregator.result() not in (COMPLETED, FAILED):
+            return self._failure("aggregator")
+        # The last status and the trainers' own reasons arrive shortly after the aggregator's end.
+        trainers: list[asyncio.Future[Any]] = [tasks[f"trainer-{site}"] for site in plan.sites]
+        await asyncio.wait({observer, *trainers}, timeout=_GRACE_S)
+        self._count_sites(tasks)
+        if aggregator.result() == COMPLETED:
+            return None
+        status = self.history.status
+        return Problem(reason=status.failure.reason or "Unknown", detail=status.failure.message, round=status.round)
+
+    def _count_sites(self, tasks: dict[str, _Task]) -> int:
+        """Return how many sites can train, and report those that can no longer take part."""
+        plan = self.attempt.plan
+        for site in plan.sites:
+            trainer, gateway = tasks[f"trainer-{site}"], tasks[f"gateway-{site}"]
+            if trainer.done() and trainer.result() == 0:
+                if not gateway.cancelling():
+                    gateway.cancel()
+            elif site not in self.lost and (trainer.done() or gateway.done()):
+                problem = self._failure(f"{'trainer' if trainer.done() else 'gateway'}-{site}", site)
+                if problem.reason in _ENDS_OF_JOBS:
+                    continue
+                self.view.say(f"site {site} cannot take part: {problem.detail}")
+                if problem.reason == Reason.TRAINING_FAILED and not self.lost:
+                    self.view.say(f"the end of its log:\n{self.folder.tail(f'trainer-{site}')}")
+                self.lost[site] = problem
+        return len(set(plan.training_sites) - self.lost.keys())
+
+    def _failure(self, process: str, site: str | None = None) -> Problem:
+        """Return why a process has ended, from its termination log if it wrote one."""
+        log = f"{describe(Reason.BACKOFF_LIMIT_EXCEEDED)}; see logs/{process}.log"
+        reason, detail = self.folder.refusal(process) or (Reason.BACKOFF_LIMIT_EXCEEDED, log)
+        return Problem(reason=reason, detail=detail, site=site)
+
+    def _observed(self, observation: pb.Observation) -> None:
+        closed = self.history.take(observation)
+        if closed:
+            self.tensorboard.write(self.history.records, [closed])
+            self._write(Ending("Running"))
+        self._show()
+        for site in self.history.status.sites:
+            if site.refusals > self.refusals.get(site.name, 0):
+                refused = re.findall(rf"\brefused\b.*\bsite={site.name}\b.*", self.folder.tail("aggregator", 50))
+                self.view.say(f"the aggregator refused an update of {site.name}: {refused[-1] if refused else ''}")
+            self.refusals[site.name] = site.refusals
+
+    def _show(self) -> None:
+        status = self.history.status
+        away = (site.name for site in status.sites if not site.last_seen)
+        shares = {site: prepared_share(self.folder.program(site)) for site in away}
+        self.view.show(with_preparation(of_status(self.attempt.plan, status), shares))
+
+    def _crashed(self, crash: Crash) -> None:
+        self.view.say(str(crash))
+        if not crash.restarts:
+            self.view.say(f"the end of its log:\n{self.folder.tail(crash.name)}")
+
+    def _write(self, ending: Ending) -> Result:
+        result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
+        if ending.state == "Completed":
+            result = with_delivered_file(result, self.folder, self.attempt.plan)
+            record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data)
+            result = with_insight(result, self.folder, self.job, self.attempt.plan)
+        local_facts = {"synthetic": self.is_synthetic, "devices": self.devices}
+        return write_result(self.folder.out, result.model_copy(update=local_facts))
+
+
+async def _cancel_when(stop: threading.Event, working: asyncio.Future[Result]) -> None:
+    while not stop.is_set():  # noqa: ASYNC110 - another thread sets it
+        await asyncio.sleep(_STOP_POLL_S)
+    working.cancel()
+
+
+def _has_failed(task: _Task) -> bool:
+    return task.done() and task.result() != 0
+
+
+async def _stop(*tasks: asyncio.Future[Any]) -> None:
+    """Cancel tasks, and wait until they have ended.
+
+    A task that is already being cancelled is not cancelled again, because that would kill its stopping process.
+    """
+    for task in tasks:
+        if not (isinstance(task, asyncio.Task) and task.cancelling()):
+            task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
