@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from pathlib import Path
 from typing import cast
 
@@ -29,6 +29,7 @@ async def send_update(
     header: pb.UpdateHeader,
     chunks: Callable[[int], AsyncGenerator[bytes]],
     sent: Callable[[int], object] = lambda _: None,
+    cases: Sequence[bytes] = (),
 ) -> pb.UpdateReply:
     """Send an update from the offset that the receiver names; return its receipt or refusal.
 
@@ -38,12 +39,15 @@ async def send_update(
         chunks: returns the update from an offset on as serialised `Chunk` messages; its errors are raised here
             unless the receiver has answered before.
         sent: called with the number of bytes of each chunk.
+        cases: the scores of single cases, in chunks, which a trainer sends to its gateway before the header.
 
     Raises:
         grpc.aio.AioRpcError: the call broke.
         ConnectionError: the call ended without an answer.
     """
     try:
+        for chunk in cases:
+            await call.write(pb.UpdatePart(cases_chunk=chunk).SerializeToString())
         await call.write(pb.UpdatePart(header=header).SerializeToString())
     except asyncio.InvalidStateError as error:
         raise ConnectionError("the call ended before its header was sent") from error

@@ -131,7 +131,7 @@ class Attendance:
     async def _take(self, site: str, message: pb.SiteMessage) -> None:
         match message.WhichOneof("body"):
             case "progress":
-                self._job.connections.of(site).progress = message.progress
+                self._job.connections.take_progress(site, message.progress, self._job.clock.now())
             case "evaluation":
                 check_metrics(message.evaluation.metrics, self._job.plan.evaluation.most_metrics)
                 Summaries.read(message.evaluation.summaries).check(message.evaluation.metrics)

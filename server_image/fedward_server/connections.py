@@ -46,13 +46,15 @@ class Connection:
     """When the site last requested or read a model after the job had completed."""
     is_delivered: bool = False
     """Whether the site has downloaded the completed job's model to its end."""
+    advanced_at: float = 0.0
+    """When the site last reported that its evaluation advances, or else when this process started."""
 
 
 class Connections:
     """The connections of the plan's sites. A site that has not connected yet is away since the process started."""
 
     def __init__(self, sites: Iterable[str], now: float) -> None:
-        self._connections = {site: Connection(away_since=now) for site in sites}
+        self._connections = {site: Connection(away_since=now, advanced_at=now) for site in sites}
 
     def of(self, site: str) -> Connection:
         """Return a site's connection; KeyError when it is not in the plan."""
@@ -71,6 +73,17 @@ class Connections:
     def seen(self, site: str, now: float) -> None:
         """Record that the site has sent or read something."""
         self._connections[site].seen_at = now
+
+    def take_progress(self, site: str, progress: pb.Progress, now: float) -> None:
+        """Store a site's latest progress report."""
+        connection = self._connections[site]
+        connection.progress = progress
+        if progress.advances:
+            connection.advanced_at = now
+
+    def advanced(self) -> dict[str, float]:
+        """Return when each site's evaluation was last known to advance."""
+        return {site: each.advanced_at for site, each in self._connections.items()}
 
     def disconnect(self, session: Session, now: float) -> None:
         """End a session; the site is away unless it has reconnected."""

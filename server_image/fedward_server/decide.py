@@ -10,6 +10,9 @@ from fedward_protocol.reasons import Reason
 from fedward_server import events
 from fedward_server.state import JobState, Phase, Step
 
+_LEAST_REOPENED_S = 1800.0
+"""The least time for a test that is made up. Its trainer must first start and read its data again."""
+
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
@@ -116,14 +119,23 @@ class Aggregate:
 Decision = Record | Aggregate | Wait
 
 
-def decide(state: JobState, away: Mapping[str, float], now: float, *, waits_for_repair: bool = False) -> Decision:
+def decide(
+    state: JobState,
+    away: Mapping[str, float],
+    now: float,
+    *,
+    waits_for_repair: bool = False,
+    advanced: Mapping[str, float] | None = None,
+) -> Decision:
     """Return the aggregator's next action. It depends only on the arguments, so the call can be repeated.
 
     With `waits_for_repair`, failed sites do not end the job: its round stays open until they join again.
+    `advanced` has the time at which each site's evaluation last advanced. In the final evaluation and in the test, a
+    site's deadline counts from then.
     """
     if state.is_over:
         return Wait(None)
-    limit = state.plan.active_deadline_s
+    limit = None if state.is_test_reopened else state.plan.active_deadline_s
     ends_at = None if limit is None else state.started_at + limit
     if ends_at is not None and now >= ends_at:
         message = f"{limit:g} s have passed"
@@ -135,7 +147,7 @@ def decide(state: JobState, away: Mapping[str, float], now: float, *, waits_for_
 
     if spent := _spent_sites(state, waits_for_repair=waits_for_repair):
         return Record(events.BudgetsSpent(at=now, sites=spent))
-    decision = _decide_phase(state, away, now)
+    decision = _decide_phase(state, away, advanced or {}, now)
     if waits_for_repair and _is_repairable(decision, state):
         return Wait(ends_at)
     if isinstance(decision, Wait):
@@ -170,7 +182,9 @@ def _is_repairable(decision: Record | Wait, state: JobState) -> bool:
     return is_lost and len(state.expected_sites) >= state.plan.rounds.quorum
 
 
-def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+def _decide_phase(
+    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
+) -> Record | Wait:
     rounds = state.plan.rounds
     masking = state.masking
     if state.phase is Phase.WAITING:
@@ -180,7 +194,7 @@ def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Rec
         verdict = start_training(_delivery(state, {}, away), rounds, state.opened_at, now)
         return _act_on(verdict, events.TrainingStarted(at=now), state)
     if state.tested is not None:
-        return _decide_test(state, away, now)
+        return _decide_test(state, away, advanced, now)
     if (without_masks := _decide_lost_masks(state, away, now)) is not None:
         return without_masks
     if masking is not None and masking.step != Step.MASK:
@@ -189,7 +203,7 @@ def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Rec
         return _act_on(verdict, events.MaskingStepClosed(at=now, step=masking.step), state)
     if state.phase is Phase.TRAINING:
         return _decide_round(state, away, now)
-    return _decide_evaluation(state, away, now)
+    return _decide_evaluation(state, away, advanced, now)
 
 
 def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
@@ -235,26 +249,37 @@ def _decide_round(state: JobState, away: Mapping[str, float], now: float) -> Rec
     return _act_on(verdict, closed, state)
 
 
-def _decide_evaluation(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+def _decide_evaluation(
+    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
+) -> Record | Wait:
     rounds = state.plan.rounds
     arrived = {site: evaluation.at for site, evaluation in state.evaluations.items()}
     # Without training the evaluations are the result, and need the quorum that updates need.
     rule = end_evaluation if rounds.count else close_round
-    verdict = rule(_delivery(state, arrived, away), rounds, state.opened_at, now)
     missing = tuple(site for site in state.expected_sites if site not in arrived)
+    awaited = set(missing) - state.failed_sites.keys()
+    advanced_at = max((at for site, at in advanced.items() if site in awaited), default=state.opened_at)
+    verdict = rule(_delivery(state, arrived, away), rounds, max(state.opened_at, advanced_at), now)
     ending = events.ModelSelected if state.plan.test_sites else events.JobCompleted
     return _act_on(verdict, ending(at=now, missing=missing), state)
 
 
-def _decide_test(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+def _decide_test(
+    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
+) -> Record | Wait:
     """Complete the job once each site has sent its test, has failed, or has missed its deadline.
 
-    A quorum does not end the wait, because a missing test cannot be added later.
+    A quorum does not end the wait, because no other site can score a site's test patients.
     """
     plan = state.plan
     allowed_s = plan.rounds.deadline_s + plan.rounds.grace_s
+    if state.is_test_reopened:
+        allowed_s = max(allowed_s, _LEAST_REOPENED_S)
 
     def deadline(site: str) -> float:
+        return max(without_progress(site), advanced.get(site, state.opened_at) + allowed_s)
+
+    def without_progress(site: str) -> float:
         if not plan.evaluation.train_alone or plan.is_external(site):
             return state.opened_at + allowed_s
         # Training alone takes all rounds again, and two more evaluations.

@@ -248,6 +248,12 @@ class JobCompleted(Event):
     missing: tuple[str, ...]
 
 
+class TestReopened(Event):
+    """A completed job asks again for the tests that it lacks. The delivered model stays the same."""
+
+    kind: Literal["TestReopened"] = "TestReopened"
+
+
 class JobFailed(Event):
     """The job cannot go on; a higher attempt may take it up again from its last model."""
 
@@ -273,6 +279,7 @@ AnyEvent = (
     | ModelSelected
     | SiteTested
     | JobCompleted
+    | TestReopened
     | JobFailed
 )
 

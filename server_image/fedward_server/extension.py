@@ -1,4 +1,4 @@
-"""Prepare an aggregator's state for a plan that differs only by more rounds. No aggregator may run meanwhile."""
+"""Prepare an aggregator's state for more rounds, or for tests that are missing. No aggregator may run meanwhile."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from fedward_protocol.plan import Plan
 from fedward_server import events
 from fedward_server.journal import Journal, read_events
 from fedward_server.models import Models
-from fedward_server.state import replay
+from fedward_server.state import Phase, apply, replay
 
 
 def obstacle(folder: Path, before: Plan, longer: Plan, now: float) -> str | None:
@@ -49,6 +49,27 @@ async def extend(folder: Path, before: Plan, longer: Plan) -> None:
         await journal.open()
         await journal.append(*history)
     draft.replace(folder / "journal.db")
+
+
+async def reopen_test(folder: Path, plan: Plan, now: float) -> tuple[str, ...] | None:
+    """Let the completed job in `folder` ask for its missing tests again, and return the sites that owe one.
+
+    The call can be repeated. It returns None and changes nothing if the journal or the delivered model is gone.
+
+    Raises:
+        JournalError: the journal cannot be read.
+    """
+    path = folder / "journal.db"
+    state = replay(plan, read_events(path) if path.exists() else ())
+    if state.tested is None or state.best is None or not Models(folder / "models").path(state.best.round).exists():
+        return None
+    reopened = events.TestReopened(at=max(now, state.last_event_at))
+    sites = apply(state, reopened).untested_sites
+    if sites and state.phase is Phase.COMPLETED:
+        async with Journal(path) as journal:
+            await journal.open(most=0)
+            await journal.append(reopened)
+    return sites
 
 
 def _until_last_model(folder: Path, plan: Plan) -> list[events.AnyEvent]:

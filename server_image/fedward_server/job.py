@@ -19,7 +19,7 @@ from fedward_protocol.tensors import Layout, TensorFile
 from fedward_server import events
 from fedward_server.aggregation import Aggregated, aggregate_round, check_enough
 from fedward_server.connections import ChangeNotifier, Clock, Connections, wait_for_change
-from fedward_server.decide import Aggregate, Record, Wait, decide
+from fedward_server.decide import Aggregate, Decision, Record, Wait, decide
 from fedward_server.journal import Journal
 from fedward_server.messages import model_ref
 from fedward_server.metrics import Metrics
@@ -55,7 +55,9 @@ class Job:
         metrics: Metrics,
         *,
         waits_for_repair: bool = False,
+        has_firm_deadline: bool = False,
     ) -> None:
+        self._has_firm_deadline = has_firm_deadline
         self.waits_for_repair = waits_for_repair
         self.state = state
         self.journal = journal
@@ -162,7 +164,7 @@ class Job:
             self.changes.notify()
         if self.state.latest is None and not await self._adopt(initial):
             return now + INITIAL_MODEL_RETRY_S
-        match decide(self.state, self.connections.away(), now, waits_for_repair=self.waits_for_repair):
+        match self._decide(self.state, now):
             case Record():
                 await self.record(self._decided)
                 return _AT_ONCE
@@ -173,9 +175,15 @@ class Job:
                 expiry = self.connections.next_expiry()
                 return min((at for at in (until, expiry) if at is not None), default=None)
 
+    def _decide(self, state: JobState, now: float) -> Decision:
+        # The deadline that has cut a test off would cut it off again.
+        is_firm = self._has_firm_deadline and not state.is_test_reopened
+        advanced = None if is_firm else self.connections.advanced()
+        return decide(state, self.connections.away(), now, waits_for_repair=self.waits_for_repair, advanced=advanced)
+
     def _decided(self, state: JobState, now: float) -> events.AnyEvent | None:
         # Decided again, because an update may have arrived before the lock was free.
-        decision = decide(state, self.connections.away(), now, waits_for_repair=self.waits_for_repair)
+        decision = self._decide(state, now)
         return decision.event if isinstance(decision, Record) else None
 
     async def _adopt(self, initial: Path) -> bool:

@@ -87,7 +87,16 @@ async def _serve(chosen: argparse.Namespace) -> int:
         state = await _replay(plan, journal, metrics)
         clock = Clock(state.last_event_at)
         models, uploads = Models(chosen.state / "models"), Uploads(chosen.state / "spool")
-        job = Job(state, journal, models, uploads, clock, metrics, waits_for_repair=chosen.wait_for_repair)
+        job = Job(
+            state,
+            journal,
+            models,
+            uploads,
+            clock,
+            metrics,
+            waits_for_repair=chosen.wait_for_repair,
+            has_firm_deadline=chosen.firm_deadline,
+        )
         if mounted is not None and (state.members is None or mounted.at > state.members.at):
             await job.record(partial(members_changed, mounted))
         await job.record(lambda now_state, now: _attempt(now_state, chosen.attempt, plan, now))
@@ -187,4 +196,5 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--metrics", required=True, metavar="HOST:PORT", help="where probes and Prometheus connect")
     parser.add_argument("--tls", type=Path, required=True, help="folder of tls.crt, tls.key and ca.crt")
     parser.add_argument("--wait-for-repair", action="store_true", help="wait for failed sites instead of failing")
+    parser.add_argument("--firm-deadline", action="store_true", help="end evaluations on time even if they advance")
     return parser

@@ -150,6 +150,8 @@ class JobState:
     """The best model's Dice on each site's validation patients, or on all patients of an external site."""
     spent_sites: tuple[str, ...] = ()
     """The sites whose spent privacy budgets have ended the training."""
+    is_test_reopened: bool = False
+    """Whether the job has completed before, and was started again for its missing tests."""
 
     @property
     def thresholds(self) -> dict[str, float]:
@@ -301,6 +303,8 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
             return _take_test(state, event)
         case events.JobCompleted():
             return replace(_score_last(state) if state.tested is None else state, phase=Phase.COMPLETED)
+        case events.TestReopened():
+            return replace(state, phase=Phase.EVALUATING, opened_at=event.at, is_test_reopened=True)
         case events.JobFailed():
             return replace(state, phase=Phase.FAILED, failure=event)
 

@@ -152,6 +152,11 @@ class JobFile:
         documents = tuple(each | {"spec": spec} if each["kind"] == "FederatedJob" else each for each in self.documents)
         return replace(self, job=job, documents=documents)
 
+    @property
+    def given(self) -> dict[str, Any]:
+        """The fields of the spec that the user has set, without those that `model.auto` has chosen."""
+        return self.configuration.given if self.configuration else given_fields(self.job.spec)
+
     def cautions(self, plan: Plan | None = None) -> list[str]:
         """Return the warnings about doubtful settings in `plan`, which defaults to this job's plan.
 
@@ -162,12 +167,11 @@ class JobFile:
             of_spec.append(_TEST_OMITTED)
         if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
             return of_spec
-        given = self.configuration.given if self.configuration else given_fields(self.job.spec)
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()
         capabilities = capabilities_of(self.job.spec)
         of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
-        return [*of_spec, *cautions(given, plan, self.earlier, sites, capabilities), *of_split]
+        return [*of_spec, *cautions(self.given, plan, self.earlier, sites, capabilities), *of_split]
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.

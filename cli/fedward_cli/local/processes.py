@@ -120,13 +120,14 @@ class Commands:
         command = self._training("initialise", "initialise", *arguments, gpus={machine.VISIBLE_GPUS: ""})
         return replace(command, environment={**command.environment, tensor_roles.VARIABLE: str(folder.tensor_roles)})
 
-    def aggregator(self) -> Command:
+    def aggregator(self, *, has_firm_deadline: bool = False) -> Command:
         folder, addresses = self._folder, self._addresses
         return self._serving(
             "aggregator",
             *("-m", "fedward_server", "--plan", str(folder.plan), "--attempt", str(self._attempt.number)),
             *("--state", str(folder.aggregator), "--listen", addresses.aggregator),
             *("--metrics", addresses.metrics["aggregator"], "--tls", str(folder.tls("aggregator"))),
+            *(["--firm-deadline"] if has_firm_deadline else []),
         )
 
     def gateway(self, site: str) -> Command:

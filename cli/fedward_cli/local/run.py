@@ -26,6 +26,7 @@ from fedward_cli.local.attempts import begin
 from fedward_cli.local.compare.baselines import add_baselines
 from fedward_cli.local.continuation import continue_run
 from fedward_cli.local.data_review import review_findings
+from fedward_cli.local.missing_tests import lacks_tests
 from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import check_trainer_installed
@@ -58,6 +59,7 @@ def run_local(
 ) -> Result:
     """Run a job, or resume one that was stopped, and return how it ended.
 
+    A run that has completed without the test of some site makes that test up.
     Ctrl-C or SIGTERM stops all processes cleanly, and the result's state is `Stopped`; a second signal kills them.
 
     Args:
@@ -118,8 +120,9 @@ def _run(
             clear_false_start(folder, job)
             continue_run(folder, job, view.say)
             before = _completed_before(folder)
-            attempt = begin(folder, job, again=before is None)
-            is_reviewed = before is not None and (folder.out / WARNINGS).exists()
+            has_work = before is None or lacks_tests(before)
+            attempt = begin(folder, job, again=has_work)
+            is_reviewed = not has_work and (folder.out / WARNINGS).exists()
             cautions: list[str] = []
             found = job.site_data
             if attempt.plan.model.is_built_in and not is_reviewed:
@@ -127,7 +130,7 @@ def _run(
                 cautions = _review_data(folder, job, attempt.plan, found, view)
             elif not attempt.plan.model.is_built_in:
                 _review_declarations(folder, job, view.say, is_complete=before is not None)
-                if found is None and before is None and attempt.plan.rounds.count:
+                if found is None and has_work and attempt.plan.rounds.count:
                     found = SiteData(near_copies=near_copies_of_program(job))
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")

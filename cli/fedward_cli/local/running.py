@@ -29,6 +29,7 @@ from fedward_cli.local.continuation import consequences
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.insight import has_synthetic_data, with_insight
+from fedward_cli.local.missing_tests import lacks_tests, lasting_failures, reopen_tests
 from fedward_cli.local.near_copies import record_near_copies
 from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, record_data
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor
@@ -49,6 +50,7 @@ from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
 from fedward_operator import reasons
+from fedward_operator.hub.planning import has_firm_deadline
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.text import listed
@@ -93,6 +95,13 @@ class Run:
     devices: tuple[str, ...] = ()
     forkserver: Path | None = None
     """The socket of the fork server that has imported torch, once it runs. The examples use it too."""
+    testing: tuple[str, ...] | None = None
+    """The sites that make up their test, if the run has completed before. No other site is started then."""
+
+    @property
+    def sites(self) -> tuple[str, ...]:
+        """The sites whose processes this attempt starts."""
+        return self.attempt.plan.sites if self.testing is None else self.testing
 
     async def supervised(self, before: Result | None, *, report: bool) -> Result:
         """Run the training, then write the example slices and the report, and return the result.
@@ -128,13 +137,13 @@ class Run:
         async with AsyncExitStack() as afterwards:
             if before:
                 self.view.say(f"{self.attempt.plan.job.name} has completed before")
-                result = mark_if_outdated(before, self.folder, self.job.data_folders())
+                result = await self._make_up_tests(before, afterwards) if lacks_tests(before) else before
+                if result.state == "Completed":
+                    result = mark_if_outdated(result, self.folder, self.job.data_folders())
             else:
                 self.is_synthetic = has_synthetic_data(self.job)
                 self.devices = devices.of_all_attempts(self.folder, self.attempt.plan)
                 self._announce()
-                self.tensorboard = TensorBoard(self.folder.out, self.attempt.plan.evaluation.metric)
-                self.tensorboard.write(self.history.records, read_closed(self.folder.out))
                 data = self.job.data_folders()
                 for problem in await asyncio.to_thread(changed_sources, data.values(), self.folder.out):
                     self.view.say(f"warning: {problem.detail}. {problem.remedy}")
@@ -144,6 +153,27 @@ class Run:
                     result = await asyncio.to_thread(mark_outdated_copies, result, self.folder, data)
             if result.state == "Completed":
                 await self._add_extras(report=report)
+        return result
+
+    async def _make_up_tests(self, before: Result, afterwards: AsyncExitStack) -> Result:
+        """Test the delivered model at the sites whose test is missing from the result `before`."""
+        plan = self.attempt.plan
+        self.testing = await reopen_tests(self.folder, plan)
+        if self.testing is None:
+            self.view.say(f"the missing test cannot be made up, because files in {self.folder.aggregator} are gone")
+            return before
+        if self.testing:  # otherwise an interrupted attempt has received them, and only the result is missing
+            self.view.say(f"making up the test at {listed(self.testing)}")
+        read_at = self.started_at
+        self.started_at = before.started_at
+        self.is_synthetic = before.synthetic
+        self.devices = before.devices
+        self.lost = lasting_failures(before, self.testing)
+        result = await self._federate(afterwards)
+        if result.state == "Completed":
+            # An external site's data may have been repaired, and nothing of the result rests on the earlier ones.
+            data = {site: self.job.data_folder(site) for site in self.testing if plan.is_external(site)}
+            await asyncio.to_thread(record_data, result.model_copy(update={"started_at": read_at}), self.folder, data)
         return result
 
     def _announce(self) -> None:
@@ -177,6 +207,8 @@ class Run:
     async def _federate(self, afterwards: AsyncExitStack) -> Result:
         """Train the federation and deliver its model. The fork servers run until `afterwards` is closed."""
         plan, now = self.attempt.plan, datetime.now(UTC)
+        self.tensorboard = TensorBoard(self.folder.out, plan.evaluation.metric)
+        self.tensorboard.write(self.history.records, read_closed(self.folder.out))
         sockets = afterwards.enter_context(tempfile.TemporaryDirectory(prefix="fedward-", dir=socket_root()))
         socket = Path(sockets, "programs")
         with Ports() as ports:
@@ -282,11 +314,12 @@ class Run:
         def start(command: Any, final: Any) -> _Task:
             return asyncio.get_running_loop().create_task(self.supervisor.keep(command, final))
 
-        tasks = {"aggregator": start(commands.aggregator(), (COMPLETED, FAILED))}
-        if not self.folder.initial.exists():
+        aggregator = commands.aggregator(has_firm_deadline=has_firm_deadline(self.job.given))
+        tasks = {"aggregator": start(aggregator, (COMPLETED, FAILED))}
+        if self.testing is None and not self.folder.initial.exists():
             # It depends on the plan alone, so it would fail again with the same exit code.
             tasks["initialise"] = start(commands.initialise(), range(256))
-        for site in self.attempt.plan.sites:
+        for site in self.sites:
             (self.folder.program(site) / PREPARED).unlink(missing_ok=True)  # of an earlier attempt
             tasks[f"gateway-{site}"] = start(commands.gateway(site), ())
             tasks[f"trainer-{site}"] = start(commands.trainer(site, self.job.data_folder(site)), (0, REFUSED))
@@ -320,7 +353,7 @@ class Run:
             if initialise in ended:
                 for problem in self._first_model_problems():
                     self.view.say(f"warning: {problem.detail}")
-            if self._count_sites(tasks) < self.attempt.plan.rounds.quorum:
+            if self._count_sites(tasks) < self.attempt.plan.rounds.quorum and self.testing is None:
                 # The aggregator may notice the same, and its reason is then the better one.
                 await asyncio.wait({aggregator}, timeout=_GRACE_S)
                 if not self.history.status.ended_early:  # otherwise the sites that are left evaluate the model
@@ -337,7 +370,7 @@ class Run:
         if aggregator.result() not in (COMPLETED, FAILED):
             return self._failure("aggregator")
         # The last status and the trainers' own reasons arrive shortly after the aggregator's end.
-        trainers: list[asyncio.Future[Any]] = [tasks[f"trainer-{site}"] for site in plan.sites]
+        trainers: list[asyncio.Future[Any]] = [tasks[f"trainer-{site}"] for site in self.sites]
         await asyncio.wait({observer, *trainers}, timeout=_GRACE_S)
         self._count_sites(tasks)
         if aggregator.result() == COMPLETED:
@@ -348,7 +381,7 @@ class Run:
     def _count_sites(self, tasks: dict[str, _Task]) -> int:
         """Return how many sites can train, and report those that can no longer take part."""
         plan = self.attempt.plan
-        for site in plan.sites:
+        for site in self.sites:
             trainer, gateway = tasks[f"trainer-{site}"], tasks[f"gateway-{site}"]
             if trainer.done() and trainer.result() == 0:
                 if not gateway.cancelling():
@@ -398,6 +431,8 @@ class Run:
             result = with_delivered_file(result, self.folder, self.attempt.plan)
             record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)
+        elif self.testing is not None:
+            return result  # the stored result stays, because the model is complete whatever becomes of the test
         local_facts = {"synthetic": self.is_synthetic, "devices": self.devices}
         return write_result(self.folder.out, result.model_copy(update=local_facts))
 

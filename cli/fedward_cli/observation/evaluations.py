@@ -19,6 +19,8 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 Evaluations = dict[Split, dict[str, SiteEvaluation]]
 
+TEST_MISSING = "no result arrived before the job ended"
+"""By these words a stored result, also of an earlier release, is known to lack a site's test."""
 _MOST_NAMES = 8
 
 
@@ -51,7 +53,10 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
         yield f"the means leave out {_listed(unscored)}, {cause}"
     tested = found["test"] | found["external"]
     if silent := [site for site in plan.test_sites if site not in tested]:
-        yield f"the test leaves out {_listed(silent)}: no result arrived before the job ended"
+        yield Advice(
+            f"the test leaves out {_listed(silent)}: {TEST_MISSING}",
+            "repeat the command to make it up, or on a cluster score the model in a job with rounds.count: 0",
+        )
     if empty := [name for name, site in tested.items() if _is_empty(site)]:
         yield f"the test leaves out {_listed(empty)}: {_causes_of_empty_test(plan)}"
     unpaired = [name for name, site in found["test"].items() if not site.summaries.gains]

@@ -15,8 +15,11 @@ from typing import Any, TypeVar
 
 import grpc
 
+from fedward.preparation import prepared_share
 from fedward_imaging.training.case_files import delete_lasting_cases
+from fedward_node.trainer.activity import Activity
 from fedward_node.trainer.alone import train_alone
+from fedward_node.trainer.case_chunks import detach_cases
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.downloads import download
 from fedward_node.trainer.evaluations import Evaluations, gains
@@ -54,6 +57,9 @@ REPORT_FAILURE_S = 60.0
 """How long a site that cannot take part tries to report this: longer than a hub takes to restart."""
 _CLOSING_S = 60.0
 """How long a hub may take after a round's deadline and grace period to send its next instruction."""
+_LONGEST_ABSENCE_S = 900.0
+"""How long an external site prepares its cases before it connects to report that it is at work."""
+_PREPARATION_POLL_S = 10.0
 _SLOWER_FOR_TASKS = 30
 """How many times longer the longest pause before repeating a task is than that before repeating a call.
 
@@ -134,6 +140,7 @@ class Agent:
             self._cohort = CohortKeeper(gateway, self._plan, assignment.data, assignment.state, assignment.job_token)
         self._throughput = Throughput()
         self._gpu = GpuUsage()
+        self._activity = Activity(self._plan.rounds.deadline_s)
         self._has_warned_of_waits = False
         self._most_samples = 0
         self._has_patient_budget = token.patient_budget is not None
@@ -180,7 +187,30 @@ class Agent:
     async def _start_program(self) -> Cases:
         if self._cohort is not None:
             await self._retry(self._cohort.fetch)
-        return await self._read_data()
+        reporting = asyncio.create_task(self._report_preparation()) if self._plan.is_external(self._site) else None
+        try:
+            return await self._read_data()
+        finally:
+            await _cancel(reporting)
+
+    async def _report_preparation(self) -> None:
+        """Report that a long preparation advances. No round waits for an external site, so its test may be open."""
+        await asyncio.sleep(min(self._plan.rounds.deadline_s / 2, _LONGEST_ABSENCE_S))
+        self._activity.begin("preparation")
+        self._session = self._open_session(Cases(0, 0, 0))
+        self._report(0, "wait")
+        connection = asyncio.create_task(self._session.run())
+        before = None
+        try:
+            while not connection.done():
+                share = prepared_share(self._folder / "program")
+                if share != before:
+                    self._activity.note()
+                before = share
+                await asyncio.wait({connection}, timeout=_PREPARATION_POLL_S)
+        finally:
+            self._activity.end()
+            await _cancel(connection)
 
     async def _read_data(self) -> Cases:
         """Start the training program, wait until it has read the data set, and return the cases that it reports.
@@ -212,7 +242,7 @@ class Agent:
             plan=self._plan.canonical(),
             packs=True,
         )
-        return Session(self._gateway, hello, self._measurements, self._backoff)
+        return Session(self._gateway, hello, self._measurements, self._backoff, self._activity.advances)
 
     def _measurements(self, stage: str) -> pb.Throughput:
         measured = self._throughput.read(stage)
@@ -294,10 +324,13 @@ class Agent:
         match instruction:
             case pb.Train():
                 await self._train(instruction)
-            case pb.Evaluate() if instruction.test:
-                self._session.send(await self._test(instruction))
             case pb.Evaluate():
-                self._session.send(await self._evaluate(instruction))
+                score = self._test if instruction.test else self._evaluate
+                self._activity.begin(instruction.SerializeToString(deterministic=True))
+                try:
+                    self._session.send(await score(instruction))
+                finally:
+                    self._activity.end()
             case pb.Wait():
                 self._report(0, "wait")
 
@@ -311,7 +344,8 @@ class Agent:
         header.job.CopyFrom(self._job)
         self._report(instruction.round, "submit")
         path = self._state.update_path(instruction.round)
-        await self._retry(lambda token: self._gateway.submit(token, header, path))
+        cases = detach_cases(header.report, self._session.welcome)
+        await self._retry(lambda token: self._gateway.submit(token, header, path, cases))
 
     async def _make_update(self, instruction: pb.Train) -> pb.UpdateHeader:
         started = time.monotonic()
@@ -398,7 +432,7 @@ class Agent:
             return
         model = await self._fetch(initial, test.round)
         self._report(test.round, "evaluate")
-        if alone := await train_alone(self._program, self._plan, model, self._folder):
+        if alone := await train_alone(self._program, self._plan, model, self._folder, lambda _: self._activity.note()):
             found = await asyncio.to_thread(gains, federated, alone, test.metrics, self._program.min_cases)
             test.summaries.MergeFrom(Summaries(gains=found).message())
             self._evaluations.store_test(test)
@@ -441,6 +475,7 @@ class Agent:
         return path
 
     def _report(self, round_number: int, stage: str, fraction: float = 0.0, loss: float = float("nan")) -> None:
+        self._activity.note()
         self._session.report(pb.Progress(round=round_number, stage=stage, fraction=fraction, loss=loss))
 
     async def _retry(self, attempt: Callable[[bytes], Awaitable[T]]) -> T:

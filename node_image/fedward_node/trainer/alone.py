@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import logging
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from fedward.scores import CaseScores
-from fedward_node.trainer.program import ProgramProcess, Result, Task
+from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import FedAvgM, Plan
 from fedward_protocol.reasons import RefusedError
@@ -70,7 +71,13 @@ def plan_without_federation(plan: Plan) -> Plan:
     return plan.model_copy(update={"training": training, "model": model})
 
 
-async def train_alone(federated: ProgramProcess, plan: Plan, initial: Path, state: Path) -> CaseScores | None:
+async def train_alone(
+    federated: ProgramProcess,
+    plan: Plan,
+    initial: Path,
+    state: Path,
+    report: Callable[[Progress], None] = lambda _: None,
+) -> CaseScores | None:
     """Train the job's rounds on this site's cases, and test the best model; None if the program fails.
 
     Args:
@@ -78,14 +85,15 @@ async def train_alone(federated: ProgramProcess, plan: Plan, initial: Path, stat
         plan: the job.
         initial: the job's first model.
         state: the trainer's state folder.
+        report: receives the program's progress.
     """
     folder = state / plan.digest().hex()[:16] / "alone"
     await federated.close(finished=True)
     program = federated.another(plan_without_federation(plan), folder / "program")
     try:
-        best = await train_and_select(program, plan, initial, folder)
+        best = await train_and_select(program, plan, initial, folder, report)
         test = Task(best.round, best.model, None, evaluates=True, tests=True)
-        return (await program.run(test, lambda _: None)).scores
+        return (await program.run(test, report)).scores
     except RefusedError as refused:
         _log.error("training alone has failed, so the test has no comparison: %s", refused)
         return None
@@ -93,7 +101,13 @@ async def train_alone(federated: ProgramProcess, plan: Plan, initial: Path, stat
         await program.close(finished=False)
 
 
-async def train_and_select(program: ProgramProcess, plan: Plan, initial: Path, folder: Path) -> Selected:
+async def train_and_select(
+    program: ProgramProcess,
+    plan: Plan,
+    initial: Path,
+    folder: Path,
+    report: Callable[[Progress], None] = lambda _: None,
+) -> Selected:
     """Train the job's rounds, and select a model on the program's validation cases as the hub would.
 
     A call with the `folder` of an interrupted one continues after its last round.
@@ -103,7 +117,7 @@ async def train_and_select(program: ProgramProcess, plan: Plan, initial: Path, f
         return folder / f"{round_number}.safetensors" if round_number else initial
 
     async def run(task: Task) -> Result:
-        return await program.run(task, lambda _: None)
+        return await program.run(task, report)
 
     record = folder / "progress.json"
     progress = _Progress(**json.loads(record.read_text())) if record.exists() else _Progress(plan.rounds.count)

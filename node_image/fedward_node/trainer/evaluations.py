@@ -22,7 +22,6 @@ from fedward_protocol.label_check.findings import findings_path, read_findings
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, metric_name
 from fedward_protocol.privacy.score_noise import noisy_metrics
-from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.means import Moments, difference_of_means, summarise
 from fedward_protocol.scores.estimates.mistakes import with_mistakes
 from fedward_protocol.scores.estimates.roc import auc_difference
@@ -31,8 +30,6 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 TABLE = "cases.csv"
 """The file name of the table of single cases, in the trainer's state folder."""
-_MOST_CASES_NBYTES = 4_000_000
-"""The size limit for the scores of single cases: it fits a 4 MiB message, and holds 350,000 cases of one class."""
 
 _log = logging.getLogger(__name__)
 
@@ -145,11 +142,7 @@ def _count_accuracy(evaluation: pb.Evaluation, scores: CaseScores) -> None:
 
 
 def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
-    """Return the case scores without names, from which the gateway computes noisy scores.
-
-    Raises:
-        RefusedError: TRAINING_FAILED if they do not fit a message.
-    """
+    """Return the case scores without names, from which the gateway computes noisy scores."""
     numbers = {patient: number for number, patient in enumerate(dict.fromkeys(scores.patients))}
     cases = pb.SingleCases(patients=[numbers[patient] for patient in scores.patients])
     for name, values in scores.values.items():
@@ -160,9 +153,6 @@ def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
             column = np.full(len(scores.cases), np.nan)
             column[known.patients] = values_of_known
             columns[name].values.extend(column.tolist())
-    if cases.ByteSize() > _MOST_CASES_NBYTES:
-        detail = "the held-out cases times the classes exceed what the gateway takes; hold out fewer patients"
-        raise RefusedError(Reason.TRAINING_FAILED, detail)
     return cases
 
 

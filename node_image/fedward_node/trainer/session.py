@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Self
 import grpc
 
 from fedward_node.sending import file_chunks, send_update, submitter
+from fedward_node.trainer.case_chunks import detach_cases
 from fedward_node.trainer.downloads import part_of
 from fedward_protocol import job_token, rpc
 from fedward_protocol.backoff import Backoff
@@ -138,8 +139,8 @@ class GatewayClient:
         part.replace(path)
         self._verified = {path}
 
-    async def submit(self, token: bytes, header: pb.UpdateHeader, path: Path) -> None:
-        """Send an update and wait for the receipt.
+    async def submit(self, token: bytes, header: pb.UpdateHeader, path: Path, cases: Sequence[bytes] = ()) -> None:
+        """Send an update and wait for the receipt. `cases` are the chunks of `detach_cases`.
 
         Raises:
             RefusedError: it was refused.
@@ -148,7 +149,7 @@ class GatewayClient:
         """
         call = submitter(self._channel())(metadata=_metadata(token))
         try:
-            reply = await send_update(call, header, partial(file_chunks, path, self._compression))
+            reply = await send_update(call, header, partial(file_chunks, path, self._compression), cases=cases)
         finally:
             call.cancel()
         if reply.WhichOneof("body") == "refusal":
@@ -319,6 +320,7 @@ class Session:
         hello: the first message of each stream.
         throughput: returns the trainer's measured speed in a given stage, such as training.
         backoff: the pauses between attempts to connect.
+        advances: returns whether the trainer's evaluation advances.
 
     Attributes:
         instructions: the queue of the hub's instructions. The latest one counts; it is repeated after a reconnection.
@@ -331,7 +333,9 @@ class Session:
         hello: pb.Hello,
         throughput: Callable[[str], pb.Throughput],
         backoff: Backoff = BACKOFF,
+        advances: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._advances = advances
         self._gateway, self._hello, self._throughput, self._backoff = gateway, hello, throughput, backoff
         self.instructions: asyncio.Queue[Instruction] = asyncio.Queue()
         self._outbox: asyncio.Queue[pb.SiteMessage] = asyncio.Queue()
@@ -342,7 +346,10 @@ class Session:
 
     def send(self, evaluation: pb.Evaluation) -> None:
         """Send an evaluation. If the stream breaks first, the hub will request it again."""
-        self._outbox.put_nowait(pb.SiteMessage(evaluation=evaluation))
+        message = pb.SiteMessage(evaluation=evaluation)
+        for chunk in detach_cases(message.evaluation, self.welcome):
+            self._outbox.put_nowait(pb.SiteMessage(cases_chunk=chunk))
+        self._outbox.put_nowait(message)
 
     def report(self, progress: pb.Progress) -> None:
         """Report progress: a new stage and its first step at once, later steps with the next heartbeat."""
@@ -449,6 +456,7 @@ class Session:
         if self._progress is None:
             return pb.SiteMessage(heartbeat=pb.Heartbeat())
         message = pb.SiteMessage(progress=self._progress)
+        message.progress.advances = self._advances()
         message.progress.throughput.CopyFrom(self._throughput(self._progress.stage))
         return message
 

@@ -5,19 +5,12 @@ The added data contain no names of cases or patients.
 
 from __future__ import annotations
 
-import logging
-
 import numpy as np
 
 from fedward.scores import CaseScores
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.wire import federation_pb2 as pb
-
-_MOST_NBYTES = 4_100_000
-"""The size limit for a test with subgroups, just below the 4 MiB of a gRPC message."""
-
-_log = logging.getLogger(__name__)
 
 
 def add_subgroups(test: pb.Evaluation, scores: CaseScores, plan: Plan) -> None:
@@ -29,9 +22,6 @@ def add_subgroups(test: pb.Evaluation, scores: CaseScores, plan: Plan) -> None:
     for column in wanted.keys() & scores.subgroups.keys():
         positions: dict[str | None, int] = {value: position for position, value in enumerate(wanted[column])}
         added.subgroups[column].values.extend(positions.get(group, np.nan) for group in scores.subgroups[column])
-    if test.ByteSize() + added.ByteSize() > _MOST_NBYTES:
-        _log.warning("there are no results by subgroup: the test cases times the classes exceed what the gateway takes")
-        return
     test.summaries.cases.MergeFrom(added)
 
 

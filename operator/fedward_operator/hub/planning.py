@@ -174,6 +174,11 @@ def given_fields(spec: FederatedJobSpec) -> dict[str, Any]:
     return spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
 
 
+def has_firm_deadline(given: Mapping[str, Any]) -> bool:
+    """Return whether a job's `given_fields` set the deadline, which then ends even an evaluation that advances."""
+    return "deadline" in given.get("rounds", {})
+
+
 def _inheriting(
     job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics], capabilities: Capabilities
 ) -> tuple[FederatedJob, Inheritance]:

@@ -20,6 +20,7 @@ from fedward_operator.hub.children import (
     pod_labels,
     pod_selector,
 )
+from fedward_operator.hub.planning import given_fields, has_firm_deadline
 from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
 from fedward_operator.manifests import Manifest
@@ -121,6 +122,7 @@ def aggregator_job(
             *("--listen", f"0.0.0.0:{PORT}", "--metrics", f"0.0.0.0:{METRICS_PORT}"),
             *("--initial", "/initial/model.safetensors"),
             *(["--wait-for-repair"] if spec.wait_for_repair else []),
+            *(["--firm-deadline"] if has_firm_deadline(given_fields(spec)) else []),
         ],
         mounts=[_PLAN, mount("tmp", TMP), mount("state"), mount("initial", read=True), mount("tls", read=True)],
     )

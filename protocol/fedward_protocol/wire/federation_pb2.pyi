@@ -941,6 +941,9 @@ class SiteMessage(_message.Message):
     EVALUATION_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     MASKING_FIELD_NUMBER: _builtins.int
+    CASES_CHUNK_FIELD_NUMBER: _builtins.int
+    cases_chunk: _builtins.bytes
+    """of the next evaluation's serialised SingleCases; the gateway does not pass it on"""
     @_builtins.property
     def hello(self) -> Global___Hello: ...
     @_builtins.property
@@ -964,12 +967,13 @@ class SiteMessage(_message.Message):
         evaluation: Global___Evaluation | None = ...,
         failure: Global___Refusal | None = ...,
         masking: Global___MaskingPost | None = ...,
+        cases_chunk: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "masking", b"masking", "progress", b"progress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "masking", b"masking", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "masking", b"masking", "progress", b"progress"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "masking", b"masking", "progress", b"progress"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["hello", "heartbeat", "progress", "evaluation", "failure", "masking"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["hello", "heartbeat", "progress", "evaluation", "failure", "masking", "cases_chunk"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -1064,12 +1068,15 @@ class Progress(_message.Message):
     FRACTION_FIELD_NUMBER: _builtins.int
     LOSS_FIELD_NUMBER: _builtins.int
     THROUGHPUT_FIELD_NUMBER: _builtins.int
+    ADVANCES_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     stage: _builtins.str
     fraction: _builtins.float
     """of the stage, 0 to 1"""
     loss: _builtins.float
     """of the last step; NaN outside training"""
+    advances: _builtins.bool
+    """the final evaluation or the test has not stalled; `fraction` may be withheld meanwhile"""
     @_builtins.property
     def throughput(self) -> Global___Throughput:
         """from the trainer to its gateway, which passes on only what the hospital exports"""
@@ -1082,10 +1089,11 @@ class Progress(_message.Message):
         fraction: _builtins.float = ...,
         loss: _builtins.float = ...,
         throughput: Global___Throughput | None = ...,
+        advances: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["throughput", b"throughput"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fraction", b"fraction", "loss", b"loss", "round", b"round", "stage", b"stage", "throughput", b"throughput"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advances", b"advances", "fraction", b"fraction", "loss", b"loss", "round", b"round", "stage", b"stage", "throughput", b"throughput"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1284,6 +1292,7 @@ class Welcome(_message.Message):
     HEARTBEAT_SECONDS_FIELD_NUMBER: _builtins.int
     PACKS_FIELD_NUMBER: _builtins.int
     FILTERED_FIELD_NUMBER: _builtins.int
+    TAKES_CASES_CHUNKS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """the protocol version of this stream"""
     attempt: _builtins.int
@@ -1292,6 +1301,8 @@ class Welcome(_message.Message):
     """the hello offered packed updates, and the aggregator reads them"""
     filtered: _builtins.bool
     """set by the gateway: the hospital has filters of its own, which need exact values"""
+    takes_cases_chunks: _builtins.bool
+    """set by the gateway: it reads `cases_chunk`"""
     def __init__(
         self,
         *,
@@ -1300,10 +1311,11 @@ class Welcome(_message.Message):
         heartbeat_seconds: _builtins.float = ...,
         packs: _builtins.bool = ...,
         filtered: _builtins.bool = ...,
+        takes_cases_chunks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "filtered", b"filtered", "heartbeat_seconds", b"heartbeat_seconds", "packs", b"packs", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "filtered", b"filtered", "heartbeat_seconds", b"heartbeat_seconds", "packs", b"packs", "takes_cases_chunks", b"takes_cases_chunks", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1712,6 +1724,9 @@ class UpdatePart(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     CHUNK_FIELD_NUMBER: _builtins.int
+    CASES_CHUNK_FIELD_NUMBER: _builtins.int
+    cases_chunk: _builtins.bytes
+    """before the header, of its serialised SingleCases; the gateway does not pass it on"""
     @_builtins.property
     def header(self) -> Global___UpdateHeader: ...
     @_builtins.property
@@ -1721,12 +1736,13 @@ class UpdatePart(_message.Message):
         *,
         header: Global___UpdateHeader | None = ...,
         chunk: Global___Chunk | None = ...,
+        cases_chunk: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "chunk", b"chunk", "header", b"header"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "chunk", b"chunk", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "chunk", b"chunk", "header", b"header"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "chunk", b"chunk", "header", b"header"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["header", "chunk"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["header", "chunk", "cases_chunk"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 

@@ -107,3 +107,38 @@ def test_scores_with_and_without_a_site_that_has_lost_a_patient_are_not_compared
         job.submit("north", {"dice": (north, 1)})
         job.close()
     assert (job.state.best.round, job.state.best_score) == (1, 0.6)
+
+
+def test_a_sites_deadline_for_the_test_counts_from_its_last_progress():
+    job = selected()
+    late = job.now + 5000
+    job.record(events.SiteTested, site="north", round=3, evaluation=b"")
+    advanced = {"east": late, "north": late + 100}
+    assert decide(job.state, {}, late, advanced=advanced) == Wait(late + 110)
+    assert decide(job.state, {}, late + 110, advanced=advanced).event.missing == ("east",)
+
+
+@pytest.mark.parametrize("rounds", [0, 1])
+def test_the_final_evaluation_waits_for_a_site_that_advances(rounds):
+    job = SimulatedJob(rounds=rounds).start()
+    if rounds:
+        job.submit("north", {"dice": (0.5, 1)})
+        job.close()
+    job.record(events.SiteEvaluated, site="north", round=rounds, metrics={}, seconds=0)
+    late = job.now + 5000
+    advanced = {"east": late, "north": late + 100}
+    assert decide(job.state, {}, late, advanced=advanced) == Wait(late + 110)
+    assert decide(job.state, {}, late + 110, advanced=advanced).event.missing == ("east",)
+
+
+def test_only_a_reopened_job_asks_for_its_missing_test_and_even_after_its_time_limit():
+    job = selected(active_deadline_s=5000)
+    job.record(events.SiteTested, site="north", round=3, evaluation=b"")
+    job.record(events.JobCompleted, missing=("east",))
+    job.now += 10_000
+    job.record(events.AttemptStarted, attempt=2, plan=job.plan.digest())
+    delivered = instruction_for(job.state, "east").finish.model
+    job.record(events.TestReopened)
+    assert instruction_for(job.state, "east").evaluate.model == delivered
+    assert (delivered.round, job.state.untested_sites) == (1, ("east",))
+    assert decide(job.state, {}, job.now) == Wait(job.now + 1800)

@@ -16,6 +16,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import OtherRunError
 from fedward_cli.local.compare.trainings import Design, Training
 from fedward_cli.local.compare.variants import FEDERATED
+from fedward_cli.local.missing_tests import lacks_tests
 from fedward_cli.observation.progress import Progress, SiteProgress
 from fedward_cli.records import Duration, Record, Result, parse, read_result, write_record
 from fedward_cli.report.findings import findings_of
@@ -147,10 +148,10 @@ def _progress_of(training: Training) -> tuple[str, int] | None:
 
 
 def _has_completed(training: Training, rounds: int | None) -> bool:
-    """Return whether a training's run has completed, and will not be continued with more `rounds`."""
+    """Return whether a training's run has completed with all tests, and will not be continued with more `rounds`."""
     with suppress(OSError, InputError):
         result = read_result(training.folder)
-        return result.state == "Completed" and result.rounds_planned >= (rounds or 0)
+        return result.state == "Completed" and result.rounds_planned >= (rounds or 0) and not lacks_tests(result)
     return False
 
 

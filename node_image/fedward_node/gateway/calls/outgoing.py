@@ -15,6 +15,7 @@ from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
+from fedward_node.gateway.scores.single_cases import CaseChunks
 from fedward_node.gateway.scores.subgroups import ExactSubgroups
 from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_protocol import rpc
@@ -88,6 +89,12 @@ class Outgoing:
         self._request: _Request | None = None
         self._round = 0  # which the hub has requested from the site
         self._progress_limit = _ProgressLimit()
+        self._chunks = CaseChunks()
+
+    @property
+    def has_many_cases(self) -> bool:
+        """Whether the next evaluation has so many cases that they arrived in chunks."""
+        return bool(self._chunks)
 
     def follow(self, instruction: pb.HubMessage) -> None:
         """Remember the round and the evaluation that the hub has requested. The trainer may answer only those."""
@@ -134,7 +141,10 @@ class Outgoing:
                 return pb.SiteMessage(heartbeat=pb.Heartbeat())
             case "progress":
                 return self._progress(message.progress)
+            case "cases_chunk":
+                self._chunks.add(message.cases_chunk)  # unanswered, because their number shows that of the cases
             case "evaluation":
+                self._chunks.move_to(message.evaluation)
                 return await self._evaluation(message.evaluation)
             case "failure":
                 return await self._failure(message.failure)

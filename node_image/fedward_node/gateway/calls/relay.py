@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import logging
 import os
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -50,6 +51,7 @@ KEPT_AFTER_EXPIRY = timedelta(hours=1)
 """How long a plan outlives its token: the token may be renewed, and an update may be on its way."""
 CONNECT_S = 5.0
 """The timeout for connecting to an aggregator; shorter than the silence after which a trainer closes its stream."""
+_HEARTBEAT_S = 2.0
 _CHECK_TRUST_S = 2.0
 
 AttendContext = grpc.aio.ServicerContext[pb.SiteMessage, pb.HubMessage]
@@ -311,6 +313,7 @@ class Session:
         self._deliver = deliver
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
+        self._sent_at = time.monotonic()
         self.is_finished = False
 
     async def relay(self, context: AttendContext, channel: grpc.aio.Channel) -> None:
@@ -390,11 +393,29 @@ class Session:
             message: object = await context.read()
             while isinstance(message, pb.SiteMessage):
                 self._metrics.seen()
-                if (leaving := await outgoing.filter(message)) is not None:
-                    async with self._sending:
-                        await call.write(leaving)
+                if (leaving := await self._filter(message, outgoing, call)) is not None:
+                    await self._send(leaving, call)
                 message = await context.read()
             await call.done_writing()
+
+    async def _filter(self, message: pb.SiteMessage, outgoing: Outgoing, call: AttendCall) -> pb.SiteMessage | None:
+        """Filter a trainer's message. Its heartbeats wait behind many cases, so the gateway sends its own meanwhile."""
+        if not outgoing.has_many_cases:
+            return await outgoing.filter(message)
+        filtering = asyncio.create_task(outgoing.filter(message))
+        try:
+            while not filtering.done():
+                if time.monotonic() - self._sent_at >= _HEARTBEAT_S:
+                    await self._send(pb.SiteMessage(heartbeat=pb.Heartbeat()), call)
+                await asyncio.wait({filtering}, timeout=_HEARTBEAT_S)
+            return filtering.result()
+        finally:
+            filtering.cancel()
+
+    async def _send(self, message: pb.SiteMessage, call: AttendCall) -> None:
+        async with self._sending:
+            await call.write(message)
+        self._sent_at = time.monotonic()
 
     async def _relay_down(self, plan: Plan, outgoing: Outgoing, call: AttendCall, context: AttendContext) -> None:
         # The hub is connected once it has sent something; a write succeeds without it.
@@ -410,10 +431,10 @@ class Session:
         match message.WhichOneof("body"):
             case "welcome":
                 message.welcome.filtered = bool(self._token.required_filters)
+                message.welcome.takes_cases_chunks = True
             case "masking":
                 post = await self._masking.answer(self._token, plan, message.masking)
-                async with self._sending:
-                    await call.write(pb.SiteMessage(masking=post))
+                await self._send(pb.SiteMessage(masking=post), call)
                 return
             case "finish":
                 self.is_finished = True

@@ -34,6 +34,7 @@ from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
+from fedward_node.gateway.scores.single_cases import CaseChunks
 from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_node.gateway.updates.filters import Release, filter_update
 from fedward_node.gateway.updates.keys import derive_key, load_key
@@ -144,11 +145,16 @@ class Submissions:
             grpc.aio.AioRpcError, ConnectionError: the aggregator refused the call, or the connection broke.
             OSError: the disk is full or broken.
         """
+        chunks = CaseChunks()
         part = await context.read()
+        while isinstance(part, pb.UpdatePart) and part.HasField("cases_chunk"):
+            chunks.add(part.cases_chunk)
+            part = await context.read()
         if not isinstance(part, pb.UpdatePart) or part.WhichOneof("body") != "header":
             raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a header")
         check_sender(token, part.header.job, part.header.site)
         allowance = Allowance.of_token(token, plan)
+        chunks.move_to(part.header.report)
         cases = take_cases(part.header.report, allowance)
         self._cohorts.cap_counts(part.header.report, token)
         min_count = self._cohorts.min_count(token, "validation", part.header.report)

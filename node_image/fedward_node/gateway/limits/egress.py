@@ -67,6 +67,7 @@ def progress(message: pb.Progress, exports: Collection[Export], min_cases: int) 
     # One third would reveal that there are three held-out cases.
     fraction = 0.0 if min_cases > 1 and message.stage == "evaluate" else round(message.fraction, 3)
     leaving = pb.Progress(round=message.round, stage=message.stage, fraction=fraction, loss=math.nan)
+    leaving.advances = message.advances
     measured = throughput(message.throughput)
     if "casesPerSecond" in exports and measured.HasField("cases_per_second"):
         leaving.throughput.cases_per_second = round(measured.cases_per_second, 3)

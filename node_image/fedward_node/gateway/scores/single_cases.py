@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
+from google.protobuf.message import DecodeError
 from numpy.typing import NDArray
 
 from fedward_protocol.reasons import Reason, RefusedError
@@ -13,6 +14,45 @@ from fedward_protocol.scores.estimates.predictions import Floats
 from fedward_protocol.wire import federation_pb2 as pb
 
 Mask = NDArray[np.bool_]
+
+MOST_NBYTES = 256 << 20
+"""Protects the gateway's memory from a faulty trainer. It holds 1.5 million cases with 14 findings."""
+
+
+class CaseChunks:
+    """Collects the chunks in which the single cases of a large site precede their evaluation or update."""
+
+    def __init__(self) -> None:
+        self._content = bytearray()
+
+    def __bool__(self) -> bool:
+        return bool(self._content)
+
+    def add(self, chunk: bytes) -> None:
+        """Append a chunk.
+
+        Raises:
+            RefusedError: BAD_METRICS; the chunks are too large together.
+        """
+        if len(self._content) + len(chunk) > MOST_NBYTES:
+            detail = f"the scores of single cases take more than {MOST_NBYTES >> 20} MiB; hold out fewer patients"
+            raise RefusedError(Reason.BAD_METRICS, detail)
+        self._content += chunk
+
+    def move_to(self, report: pb.Evaluation | pb.UpdateReport) -> None:
+        """Put the collected cases into the trainer's report, as if they had arrived with it.
+
+        Raises:
+            RefusedError: BAD_METRICS; the chunks are no scores.
+        """
+        content = bytes(self._content)
+        self._content.clear()
+        if not content:
+            return
+        try:
+            report.summaries.cases.ParseFromString(content)
+        except DecodeError as error:
+            raise RefusedError(Reason.BAD_METRICS, "the scores of single cases cannot be read") from error
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,7 +56,10 @@ class RoundsSpec(Resource):
         "100%", description="Updates that a round needs to close: a number, or a percentage, rounded up"
     )
     min_sites: int = Field(1, ge=1, le=256, description="Lower bound of the quorum")
-    deadline: PositiveDuration = Field(timedelta(minutes=30), description="Time after which a quorum can close a round")
+    deadline: PositiveDuration = Field(
+        timedelta(minutes=30),
+        description="Time after which a quorum can close a round. If you set it, it also ends a test that advances",
+    )
     grace: Duration = Field(
         timedelta(seconds=60),
         description="How long to wait for missing sites after the deadline, or once they are disconnected",

@@ -487,3 +487,32 @@ async def test_dp_sgd_whose_fixed_noise_would_exceed_the_budget_is_refused_befor
     with pytest.raises(RefusedError, match=r"ε would be 4\.37") as refused:
         await start(site, patient_budget=PatientBudget(epsilon=4))
     assert (refused.value.reason, program.trained) == (Reason.BUDGET_SPENT, [])
+
+
+async def test_the_hub_sees_that_an_evaluation_advances_although_its_fraction_is_withheld(site, hub, start, evaluate):
+    hub.instruction = evaluate
+    start(site, min_cases=3)
+    while (progress := await hub.receive("progress")).stage != "evaluate":
+        pass
+    assert (progress.advances, progress.fraction) == (True, 0)
+
+
+async def test_an_external_site_reports_a_long_preparation_and_then_its_cases(site, hub, start):
+    class Preparing(AddOne):
+        async def start(self):
+            await self.may_continue.wait()
+            return Cases(training=0, validation=0, skipped=7)
+
+    program = Preparing()
+    program.may_continue.clear()
+    changes = {
+        "sites": ("elsewhere", site.token().site),
+        "evaluation": site.plan.evaluation.model_copy(update={"external_sites": (site.token().site,)}),
+        "rounds": site.plan.rounds.model_copy(update={"deadline_s": 0.001, "quorum": 1}),
+    }
+    site.plan = site.plan.model_copy(update=changes)
+    hub.heartbeat_s = 0.01
+    start(site, program)
+    assert (await hub.receive("progress")).advances
+    program.may_continue.set()
+    assert (await hub.receive("hello")).skipped_cases == 7

@@ -1,0 +1,42 @@
+"""Decide whether a trainer's evaluation still advances, so that the hub keeps waiting for it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Hashable
+
+_SHORTEST_PAUSE_S = 900.0
+
+
+class Activity:
+    """Reduces the progress of a piece of work to one bit, which may leave the site.
+
+    The bit is set until the work ends or pauses for a whole deadline, and is never set again for that work. A bit that
+    came back with each slow case would let the hub count the held-out cases.
+
+    Args:
+        deadline_s: a round's deadline. A pause of up to 15 minutes is allowed even if that is shorter.
+    """
+
+    def __init__(self, deadline_s: float, clock: Callable[[], float] = time.monotonic) -> None:
+        self._pause_s = max(deadline_s, _SHORTEST_PAUSE_S)
+        self._clock = clock
+        self._work: Hashable = None
+        self._stalls_at: float | None = None
+
+    def begin(self, work: Hashable) -> None:
+        """Begin a piece of work. Repeating the previous one, as after a full disk, is no progress."""
+        if work != self._work:
+            self._work = work
+            self._stalls_at = self._clock() + self._pause_s
+
+    def note(self) -> None:
+        """Record that the work has taken a step."""
+        if self.advances():
+            self._stalls_at = self._clock() + self._pause_s
+
+    def end(self) -> None:
+        self._stalls_at = None
+
+    def advances(self) -> bool:
+        return self._stalls_at is not None and self._clock() < self._stalls_at

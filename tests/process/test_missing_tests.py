@@ -1,0 +1,47 @@
+"""A test that the user's deadline has cut off is made up by running the job again."""
+
+import threading
+from pathlib import Path
+
+import pytest
+from tests.process.toy_federation import documents
+
+from fedward_cli.local.run import run_local
+from fedward_cli.records import read_result
+
+pytestmark = pytest.mark.process
+
+PROGRAM = Path(__file__).with_name("hanging_test_program.py")
+SETTINGS = (
+    f"model.script.entry={PROGRAM.name}",
+    "sites.names=[east, north]",
+    "evaluation.externalSites=[east]",
+    "rounds.count=1",
+    "rounds.deadline=3s",
+    "rounds.grace=0s",
+)
+
+
+def external_dice(result):
+    return {each.value for each in result.scores if each.split == "external"}
+
+
+def test_a_missing_test_is_made_up_without_the_other_sites_and_with_the_same_model(tmp_path):
+    job = documents(tmp_path, SETTINGS, PROGRAM)
+    out = tmp_path / "out"
+    (tmp_path / "east/hang").touch()
+    cut_off = run_local(job, out)
+    assert (cut_off.state, external_dice(cut_off)) == ("Completed", set())
+    log_of_north = (out / "logs/trainer-north.log").read_bytes()
+
+    stop = threading.Event()
+    assert run_local(job, out, stop=stop, on_metrics=lambda _: stop.set()).state == "Stopped"
+    assert read_result(out) == cut_off
+
+    (tmp_path / "east/hang").unlink()
+    whole = run_local(job, out)
+    assert external_dice(whole) == {0.625}
+    assert (whole.model, whole.started_at, whole.sites[1]) == (cut_off.model, cut_off.started_at, cut_off.sites[1])
+    assert not {"NotEvaluated", "ResultOutdated"} & {each.reason for each in whole.problems}
+    assert (out / "logs/trainer-north.log").read_bytes() == log_of_north
+    assert run_local(job, out) == whole
