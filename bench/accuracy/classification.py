@@ -29,10 +29,10 @@ from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import StandardScaler
 
 from bench import Row
-from bench.accuracy.accuracy import FEDWARD, cpu_seconds
 from bench.accuracy.data_sets import hold_out_test_patients
 from bench.accuracy.hospitals import read_plan
 from bench.accuracy.noisy_scores import cost_of_noise
+from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.data.pooling import write_pool
 from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -10,10 +11,14 @@ import nibabel
 import numpy as np
 from scipy import ndimage
 
-from bench.accuracy.accuracy import SHARES, make_sites
+from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.data.split import split_dataset
+from fedward_imaging.datasets.discovery.layouts import Case, find_cases
 
 TEST_SHARE = 0.25
+SHARES = {"north": 124, "south": 51, "east": 29, "west": 15}
+"""The relative sizes of the unequal sites of `make_sites`."""
+_UNEQUAL_TEST_SHARE = 0.18
 
 Sites = Mapping[str, Path]
 """The data folder of each site. Its test patients are beside it in `test`."""
@@ -24,6 +29,32 @@ def hold_out_test_patients(source: Path, folder: Path) -> Path:
     if not folder.exists():
         split_dataset(source, folder, sites=1, test=TEST_SHARE)
     return folder / "north"
+
+
+def make_sites(source: Path, folder: Path) -> Path:
+    """Divide a data set by patient into the sites and a test set; return their folder."""
+    options = ("--shares", ",".join(map(str, SHARES.values())), "--test", _UNEQUAL_TEST_SHARE)
+    cpu_seconds(*FEDWARD, "data", "split", with_patients(source, folder), folder / "sites", *options)
+    return folder / "sites"
+
+
+def with_patients(source: Path, folder: Path) -> Path:
+    """Return the data set, or a copy in `folder` that declares its patients."""
+    if not (source / "dataset.json").exists():
+        return source
+    document = json.loads((source / "dataset.json").read_bytes())
+    if document.get("name") == "Hippocampus":
+        # Its cases 2k - 1 and 2k appear to be the two sides of one person, which the data set does not declare.
+        names = [case.name for case in find_cases(source).cases]
+        document["patients"] = {name: f"person-{(int(name[-3:]) + 1) // 2}" for name in names}
+        source = shutil.copytree(source, folder / "source", copy_function=shutil.copyfile)
+        (source / "dataset.json").write_text(json.dumps(document))
+    return source
+
+
+def files_of(case: Case) -> dict[str, str]:
+    assert case.label is not None
+    return {"name": case.name, "image": str(next(iter(case.images.values())).path), "label": str(case.label.path)}
 
 
 def hospitals_in(source: Path) -> list[Path]:

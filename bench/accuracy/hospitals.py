@@ -24,9 +24,9 @@ import numpy as np
 from scipy import stats
 
 from bench import Row
-from bench.accuracy.accuracy import FEDWARD, cpu_seconds
 from bench.accuracy.data_sets import DATA_SETS, Sites, hospitals_in, of_hospitals
 from bench.accuracy.scorer import dice_by_patient
+from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli import api
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_rounds

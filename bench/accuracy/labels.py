@@ -16,10 +16,10 @@ from pathlib import Path
 
 from bench import Row
 from bench.accuracy import doubts
-from bench.accuracy.accuracy import FEDWARD, cpu_seconds
 from bench.accuracy.data_sets import DATA_SETS, Sites, of_folders
 from bench.accuracy.hospitals import is_among
 from bench.accuracy.spoiling import REPLACED, spoil_classes, spoil_masks
+from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_result
 from fedward_protocol.kept_models import CASES

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from bench import Row
-from bench.accuracy.accuracy import FEDWARD, cpu_seconds
+from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.records import read_result
 
 EXAMPLE = Path(__file__).parents[2] / "examples/classification/measurements.py"

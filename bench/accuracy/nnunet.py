@@ -20,9 +20,9 @@ import numpy as np
 from scipy import stats
 
 from bench import Row
-from bench.accuracy.accuracy import cpu_seconds, files_of
-from bench.accuracy.data_sets import DATA_SETS, Sites
+from bench.accuracy.data_sets import DATA_SETS, Sites, files_of
 from bench.accuracy.hospitals import DATA, Arm, Scores, is_among, mean, result_of, scores_in, test_folders
+from bench.commands import cpu_seconds
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.splits.split import divide
 

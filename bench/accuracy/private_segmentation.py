@@ -21,8 +21,8 @@ import torch
 import yaml
 
 from bench import Row
-from bench.accuracy.accuracy import FEDWARD
 from bench.accuracy.data_sets import hold_out_test_patients
+from bench.commands import FEDWARD
 from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.segmentation.cases import load_cases
 from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe, Features
