@@ -11,10 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from fedward import standalone_settings
+from fedward.job_state import VARIABLE as VARIABLE
 from fedward_protocol.plan import Data
-
-VARIABLE = "FEDWARD_JOB"
-"""Environment variable that names the job file, which the trainer agent writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +73,7 @@ class Job:
     def write(self, path: Path) -> None:
         """Write the job file."""
         fields = {name: getattr(self, name) for name in self.__slots__}
+        fields["state"] = self.state.absolute()  # `state_folder` may read it after a change of the working folder
         path.write_text(json.dumps(fields | {"folders": [str(each) for each in self.folders]}, default=str))
 
     @classmethod

@@ -13,7 +13,7 @@ import threading
 import time
 from pathlib import Path
 
-from fedward import job_file
+from fedward.job_state import state_folder
 
 PREPARED = "prepared"
 """The name of the file in the program's state folder that holds the percentage of prepared cases."""
@@ -32,8 +32,8 @@ class Preparation:
         self._done = 0
         self._logged_at = time.monotonic()
         self._lock = threading.Lock()
-        is_reporting = job_file.VARIABLE in os.environ and os.environ.get("RANK", "0") == "0"
-        self._state = job_file.job().state if is_reporting else None
+        is_reporting = os.environ.get("RANK", "0") == "0"
+        self._state = state_folder() if is_reporting else None
 
     def advance(self) -> None:
         """Count one more case."""

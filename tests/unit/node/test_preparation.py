@@ -1,12 +1,14 @@
 """A program records the share of cases that it has prepared."""
 
+from pathlib import Path
+
 import pytest
 from tests.loading import load
 from tests.unit.node.trainer.brats_folders import brats
 
 import fedward
 from fedward import job_file
-from fedward.preparation import prepared_share
+from fedward.preparation import Preparation, prepared_share
 from fedward_protocol.plan import Data
 
 
@@ -26,3 +28,13 @@ def test_the_share_rises_with_each_case_that_is_read(state):
     )
 
     assert [*seen, prepared_share(state)] == [None, 0.25, 0.5, 0.75, 1.0]
+
+
+def test_the_share_is_recorded_after_a_program_has_changed_its_working_folder(state, monkeypatch):
+    monkeypatch.chdir(state.parent)
+    fedward.Job({}, "north", (), Path(state.name)).write(state / "job.json")
+    monkeypatch.chdir(state)
+
+    Preparation(2).advance()
+
+    assert prepared_share(state) == 0.5
