@@ -175,14 +175,12 @@ def test_the_nnunet_example_ends_with_a_model_that_nnunet_predicts_with(tmp_path
     assert nibabel.load(tmp_path / "labels/case.nii.gz").shape == nibabel.load(scan).shape
 
 
-def change(script: str, number: int, *, undo: bool = False) -> str:
-    """Apply one of the page's lists of changes to a script."""
-    changes = re.findall(r"^```diff\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)[number]
+def without_documented_changes(script: str) -> str:
+    """Undo the page's list of changes in a script."""
+    (changes,) = re.findall(r"^```diff\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     for part in changes.split("@@\n"):
         lines = part.splitlines(keepends=True)
-        before, after = (
-            "".join(line[1:] or line for line in lines if line[0] != sign) for sign in "+-"[:: -1 if undo else 1]
-        )
+        before, after = ("".join(line[1:] or line for line in lines if line[0] != sign) for sign in "-+")
         assert script.count(before) == 1
         script = script.replace(before, after)
     return script
@@ -191,17 +189,16 @@ def change(script: str, number: int, *, undo: bool = False) -> str:
 @pytest.mark.extended
 def test_the_documented_changes_turn_a_standalone_script_into_the_example(tmp_path):
     script = (ROOT / "examples/classification/train.py").read_text()
-    (tmp_path / "train.py").write_text(change(script, 0, undo=True))
+    (tmp_path / "train.py").write_text(without_documented_changes(script))
     run("python examples/made_up_data.py slices data", tmp_path)
     assert "epoch 10: accuracy" in run("python train.py data/north", tmp_path)
 
 
 @pytest.mark.extended
-def test_the_documented_changes_make_the_example_private_and_report_the_epsilon(tmp_path):
-    script = (ROOT / "examples/classification/train.py").read_text()
-    (tmp_path / "train.py").write_text(change(script, 1))
-    run("python examples/made_up_data.py slices data", tmp_path)
-    run("fedward run train.py --site north=data/north --rounds 2 --out out", tmp_path)
+def test_the_private_example_reports_its_epsilon(tmp_path):
+    prepare, federate = header_commands("classification/private.py")
+    run(prepare, tmp_path)
+    run(federate, tmp_path, "--rounds=2", "--out=out")
     records = [json.loads(line) for file in (tmp_path / "out/audit/north").iterdir() for line in file.open()]
     first, second = (record["facts"] for record in records if record["event"] == "update")
     batches = math.ceil(first["samples"] / 4)

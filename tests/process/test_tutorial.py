@@ -17,19 +17,22 @@ from tests.unit.imaging.classification.factories import published_backbone
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
 
 SHORT = "--rounds 1 --set training.localSteps=2"
+MRI = "Try real MRI scans"
 
 
-def follow(page, folder, shortening):
-    """Run a page's commands except downloads, and check that the pages and results which it names exist."""
+def follow(page, headings, folder, shortening):
+    """Run some sections' commands except downloads, and check that the pages and results which they name exist."""
     (folder / "examples").symlink_to(tutorials.ROOT / "examples")
-    for line in tutorials.commands(page):
+    lines = [line for heading in headings for line in tutorials.commands(page, heading)]
+    for line in lines:
         program, *arguments = shlex.split(line.replace("\\\n", ""))
         if program == "fedward":
             with contextlib.chdir(folder):
                 fedward(*arguments, *(shortening.split() if arguments[0] == "run" else ()))
         elif program != "curl":
             tutorials.run([line], folder)
-    named = re.findall(r"`((?:out|run)/[\w/.-]+)`", tutorials.text(page))
+    text = "".join(tutorials.text(page, heading) for heading in headings)
+    named = re.findall(r"`((?:out|run)/[\w/.-]+)`", text)
     assert named
     assert [path for path in named if not (folder / path).exists()] == []
 
@@ -49,7 +52,9 @@ def write_decathlon(folder, count):
 
 @pytest.mark.usefixtures("segmentation_server")
 def test_the_first_tutorial_leads_to_a_mask_for_each_new_picture(tmp_path):
-    follow("first-model.md", tmp_path, SHORT)
+    headings = [each for each in tutorials.sections(tutorials.text("first-model.md")) if each != MRI]
+
+    follow("first-model.md", headings, tmp_path, SHORT)
 
     assert len(list(tmp_path.glob("out/masks/*.png"))) == 4
 
@@ -59,7 +64,7 @@ def test_the_mri_tutorial_leads_to_a_label_map_for_both_cases_of_each_test_patie
     write_decathlon(tmp_path / "download/Task04_Hippocampus", 24)
     shutil.make_archive(tmp_path / "Task04_Hippocampus", "tar", tmp_path / "download")
 
-    follow("tutorial.md", tmp_path, SHORT)
+    follow("first-model.md", [MRI], tmp_path, SHORT)
 
     maps = sorted((tmp_path / "labels").glob("*.nii.gz"))
     numbers = [int(path.name[12:15]) for path in maps]
@@ -73,7 +78,7 @@ def test_the_classification_tutorial_leads_to_a_class_for_each_new_picture(tmp_p
     published_backbone()
     small = "--rounds 3 --set training.penalties=[1] --set training.patch=[28,28] --set model.network.args.depth=1"
 
-    follow("tutorial-classification.md", tmp_path, small)
+    follow("how-to/classification.md", ["Train a classifier"], tmp_path, small)
 
     with (tmp_path / "out/classes/predictions.csv").open(encoding="utf-8-sig") as file:
         predicted = [row["predicted"] for row in csv.DictReader(file)]

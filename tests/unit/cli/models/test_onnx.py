@@ -1,9 +1,9 @@
-"""The manual's programs export a bundle to ONNX from outside its folder, and ONNX Runtime agrees with `predict`."""
+"""The example programs export a bundle to ONNX from outside its folder, and ONNX Runtime agrees with `predict`."""
 
 import json
 import runpy
+import shutil
 import sys
-from pathlib import Path
 
 import numpy as np
 import onnxruntime
@@ -20,8 +20,8 @@ from fedward_protocol.tensors import read_tensors, write_tensors
 
 pytestmark = [pytest.mark.torch, pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore:Converting a tensor")]
 
-SEGMENTATION, CLASSIFIER = "A segmentation", "A classifier"
-"""The headings of the manual's two programs."""
+SEGMENTATION = tutorials.ROOT / "examples/onnx_export/export_segmentation.py"
+CLASSIFIER = tutorials.ROOT / "examples/onnx_export/export_classifier.py"
 DYN_UNET = {"kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2, 2], "filters": [4, 8, 8]}
 
 
@@ -29,11 +29,11 @@ DYN_UNET = {"kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size"
 def export(tmp_path, monkeypatch):
     """Return a function that runs a program beside a bundle, and returns its variables and the exported model."""
 
-    def run(heading, bundle, scan="scan.png"):
-        program = tutorials.blocks("python", "how-to/onnx.md", heading)[0].replace("scan.png", str(scan))
+    def run(program, bundle, *arguments):
+        monkeypatch.setattr(sys, "argv", ["export.py", *map(str, arguments)])
         monkeypatch.chdir(bundle.parent)
         monkeypatch.syspath_prepend(bundle.parent)
-        Path("export.py").write_text(program)
+        shutil.copy(program, "export.py")
         path = list(sys.path)
         variables = runpy.run_path("export.py")
         assert sys.path == path

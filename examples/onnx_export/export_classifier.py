@@ -1,0 +1,26 @@
+# Export a classifier's network to model.onnx. Copy this file beside the folder `bundle`, and give it any of your scans:
+#
+#   python export_classifier.py scan.png
+#
+# The model takes the pictures of one scan, with the axes slice, channel, row, column. A 2D image has one slice.
+# `Classifier.pictures` in bundle/classify.py shows how they are chosen, scaled and resized.
+#
+# It returns the probability of each class, one target after the other, as bundle/configs/classifier.json lists them.
+# If a target has a `threshold` there, predict its second class from that probability on, and otherwise the most
+# probable class.
+
+import sys
+
+import torch
+from bundle.classify import Classifier
+
+classifier = Classifier()
+torch.onnx.export(
+    classifier.network(),
+    classifier.pictures(sys.argv[1]),
+    "model.onnx",
+    input_names=["pictures"],
+    output_names=["probabilities"],
+    dynamic_axes={"pictures": {0: "slices"}},
+    dynamo=False,
+)
