@@ -17,6 +17,7 @@ from pydantic import ValidationError
 
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.api.statuses import conditions_of, status_of_job
 from fedward_operator.api.typed_dicts import ConditionDict
 from fedward_operator.conditions import find, holds, read_time
 from fedward_operator.kube import kinds
@@ -183,8 +184,8 @@ def _arguments(deployment: Manifest) -> Sequence[str]:
 
 
 def _check(found: Manifest) -> Iterator[ObjectProblem]:
-    kind, metadata, status = found["kind"].lower(), found["metadata"], found.get("status") or {}
-    conditions: Sequence[ConditionDict] = status.get("conditions") or ()
+    kind, metadata = found["kind"].lower(), found["metadata"]
+    conditions = conditions_of(found)
     labels = metadata.get("labels") or {}
     is_mirrored = labels.get(LABEL_SIDE) == "hub"  # its FederatedJob is checked instead
     is_foreign = kind == "deployment" and labels.get("app.kubernetes.io/part-of") != "fedward"
@@ -200,7 +201,7 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
         yield ObjectProblem(Level.WARNING, subject, reasons.TOKEN_SHORTENED, connected["message"], command)
     if kind == "sitepolicy":
         yield from (ObjectProblem(Level.WARNING, subject, *risk, command) for risk in _risks(found))
-    sites = [site for site in status.get("sites") or () if site.get("reason")]
+    sites = [site for site in status_of_job(found).get("sites") or () if site.get("reason")]
     for each in _bad(conditions):
         if each["type"] == "Degraded" and sites:
             continue

@@ -15,6 +15,7 @@ from pydantic import ValidationError
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, find, kubectl, listed, within
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 from fedward_operator.naming import (
@@ -62,7 +63,7 @@ class Request:
 def pending_jobs(namespace: str | None, run: Kubectl = kubectl) -> list[Request]:
     """Return the SiteJobs that wait for an approval."""
     found = listed(run, SITE_JOBS, *within(namespace))
-    admitted = [conditions.find((each.get("status") or {}).get("conditions") or (), "Admitted") or {} for each in found]
+    admitted = [conditions.find(conditions_of(each), "Admitted") or {} for each in found]
     return [
         _job_request(job)
         for job, condition in zip(found, admitted, strict=True)
@@ -138,7 +139,7 @@ def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
     gives_up_at = time.monotonic() + _OPERATOR_ACTS_S
     while time.monotonic() < gives_up_at:
         found = find(run, SITE_JOBS, request.name, namespace)
-        admitted = conditions.find(((found or {}).get("status") or {}).get("conditions") or (), "Admitted") or {}
+        admitted = conditions.find(conditions_of(found or {}), "Admitted") or {}
         if found is None or admitted.get("reason") == reasons.DECLINED:
             return
         time.sleep(0.5)
@@ -160,7 +161,7 @@ def _annotate(found: Manifest, changes: Sequence[str], run: Kubectl) -> None:
 def pending_sites(run: Kubectl = kubectl) -> list[Request]:
     """Return the sites with pending certificate requests."""
     found = listed(run, _REQUESTS, "--field-selector", f"spec.signerName={SIGNER}")
-    return [_site_request(each) for each in found if not (each.get("status") or {}).get("conditions")]
+    return [_site_request(each) for each in found if not conditions_of(each)]
 
 
 def site_request(site: str, run: Kubectl = kubectl) -> Request:
@@ -172,7 +173,7 @@ def site_request(site: str, run: Kubectl = kubectl) -> Request:
     found = find(run, _REQUESTS, certificate_request(site))
     if found is None:
         raise ClusterError(f"{site} does not request a certificate; fedward approve site lists the sites that do")
-    denied = conditions.find((found.get("status") or {}).get("conditions") or (), "Denied")
+    denied = conditions.find(conditions_of(found), "Denied")
     if denied is not None:
         raise ClusterError(f"the request of {site} was denied: {denied.get('message', '')}")
     return _site_request(found)
@@ -227,5 +228,5 @@ def _site_request(found: Manifest) -> Request:
         "key": request.fingerprint,
         "since": metadata["creationTimestamp"],
     }
-    is_approved = conditions.holds((found.get("status") or {}).get("conditions") or (), "Approved")
+    is_approved = conditions.holds(conditions_of(found), "Approved")
     return Request(site, details, is_approved, found)

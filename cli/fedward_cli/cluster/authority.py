@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 from fedward_cli.cluster.kubectl import ClusterError, find, kubectl, listed
 from fedward_operator import naming
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.conditions import holds, read_time, show_time
 from fedward_operator.hub.authority_secret import read_authority
 from fedward_operator.manifests import Manifest
@@ -161,7 +162,7 @@ def _lagging_sites(fingerprint: str) -> tuple[list[str], list[str]]:
         name = site["metadata"]["name"]
         if site.get("spec", {}).get("revoked"):
             continue
-        if not holds(site.get("status", {}).get("conditions", ()), "Connected"):
+        if not holds(conditions_of(site), "Connected"):
             away.append(name)
         elif reported.get(naming.site_namespace(name)) != fingerprint:
             behind.append(name)

@@ -7,6 +7,7 @@ from typing import cast
 
 from fedward_cli.cluster.kubectl import JOBS, ClusterError, Kubectl, find, kubectl
 from fedward_operator import naming
+from fedward_operator.api.statuses import status_of_job
 from fedward_operator.api.typed_dicts import FederatedJobDict
 from fedward_operator.hub.backup import read_record
 from fedward_operator.manifests import Manifest
@@ -57,7 +58,7 @@ def dump_hub(namespace: str, *, volumes: bool = True, run: Kubectl = kubectl) ->
 
 
 def _check_record(job: Manifest) -> None:
-    if (job.get("status") or {}).get("planDigest") and read_record(cast(FederatedJobDict, job)) is None:
+    if status_of_job(job).get("planDigest") and read_record(cast(FederatedJobDict, job)) is None:
         name = f"{job['metadata']['namespace']}/{job['metadata']['name']}"
         raise ClusterError(
             f"the job {name} lacks its annotation {naming.RECORD}, so it could not be restored; the hub's operator "

@@ -32,6 +32,7 @@ from fedward_cli.records import read_closed, read_rounds
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.tracking.track import SETTINGS
 from fedward_operator import conditions, naming
+from fedward_operator.api.statuses import EndedJobDict, conditions_of, status_of_job
 from fedward_operator.api.typed_dicts import FederatedJobDict
 from fedward_operator.hub.backup import job_uid
 from fedward_operator.manifests import Manifest
@@ -188,11 +189,15 @@ def _unpack(tar: tarfile.TarFile, folder: Folder) -> None:
 
 
 def _write(folder: Folder, job: Manifest, state: State) -> Path:
-    status = job.get("status") or {}
-    failed = conditions.find(status.get("conditions") or (), "Failed") or {}
-    ended = status | {
+    status = status_of_job(job)
+    failed = conditions.find(conditions_of(job), "Failed") or {}
+    ended: EndedJobDict = {
         "state": state,
         "startTime": status.get("startTime") or job["metadata"]["creationTimestamp"],
+        "completionTime": status.get("completionTime"),
+        "attempt": status.get("attempt", 1),
+        "conditions": conditions_of(job),
+        "dataWarnings": status.get("dataWarnings"),
         "reason": failed.get("reason"),
         "message": failed.get("message"),
         "image": job["spec"].get("image"),

@@ -10,6 +10,7 @@ from fedward_cli.cluster import handshakes
 from fedward_cli.cluster.gateway import python_in_gateway
 from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, Kubectl
 from fedward_operator import reasons
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.conditions import holds
 from fedward_operator.diagnosis import SITE_OPERATOR, Level, ObjectProblem, deployments_named, option_of
 from fedward_operator.manifests import Manifest
@@ -33,7 +34,7 @@ def examine_firewalls(objects: Sequence[Manifest], run: Kubectl) -> tuple[list[O
     connected = {
         each["metadata"]["namespace"]
         for each in objects
-        if each["kind"] == "SitePolicy" and holds((each.get("status") or {}).get("conditions") or (), "Connected")
+        if each["kind"] == "SitePolicy" and holds(conditions_of(each), "Connected")
     }
     findings: list[ObjectProblem] = []
     unchecked = []

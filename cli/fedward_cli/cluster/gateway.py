@@ -13,6 +13,7 @@ from typing import Any
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, find, kubectl, listed, piped, within
 from fedward_operator import conditions, naming
 from fedward_operator.api.policy import Budget
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.manifests import Manifest
 from fedward_protocol.datasets.cohort import KEY_FILE
 from fedward_protocol.privacy.composition import JobLoss
@@ -61,7 +62,7 @@ def doubt_about_records(namespace: str | None) -> str | None:
     A gateway that has lost its volumes, or was restored and not settled, still answers questions. But it is not ready.
     """
     pod = _running_pod(namespace, kubectl)
-    ready = conditions.find(pod["status"].get("conditions") or (), "Ready") if pod else None
+    ready = conditions.find(conditions_of(pod), "Ready") if pod else None
     if ready is None or ready["status"] == "True":
         return None
     return "the gateway is not ready, so its records may be incomplete; fedward audit status says why"

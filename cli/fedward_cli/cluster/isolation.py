@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from fedward_cli.cluster.kubectl import ForbiddenError, Kubectl, find, listed
 from fedward_operator import conditions
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.diagnosis import Level, ObjectProblem, isolation_problem, option_of
 from fedward_operator.manifests import Manifest
 from fedward_operator.site.isolation import CONDITION, Isolation, isolated_condition, view_network_policy
@@ -27,7 +28,7 @@ def check_network_policies(operator: Manifest, policy: Manifest, run: Kubectl) -
     Raises:
         ForbiddenError: the network policies cannot be listed.
     """
-    if conditions.find((policy.get("status") or {}).get("conditions") or (), CONDITION):
+    if conditions.find(conditions_of(policy), CONDITION):
         return
     gateway = next(iter(option_of(operator, "--gateway")), "fedward-gateway:8443")  # early 0.1 writes it otherwise
     template: Manifest = next(map(json.loads, option_of(operator, "--pod-template")), {})

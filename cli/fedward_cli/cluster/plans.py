@@ -6,6 +6,7 @@ from pydantic import ValidationError
 
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, find
 from fedward_operator import conditions, naming, reasons
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.manifests import Manifest
 from fedward_protocol.plan import Plan, explain_unreadable
 
@@ -17,7 +18,7 @@ def read_plan(job: Manifest, run: Kubectl) -> Plan:
         ClusterError: The job is not planned yet, or its plan is gone or from a newer release.
     """
     name, namespace = job["metadata"]["name"], job["metadata"]["namespace"]
-    admitted = conditions.find((job.get("status") or {}).get("conditions") or (), "Admitted") or {}
+    admitted = conditions.find(conditions_of(job), "Admitted") or {}
     is_planned = admitted.get("status") == "True"
     stored = find(run, "configmap", naming.plan(name), namespace)
     if stored is None and is_planned:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from fedward_cli.cluster.approvals import SITE_JOBS
 from fedward_cli.cluster.kubectl import kubectl, listed, within
 from fedward_operator import conditions, naming, reasons
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.manifests import Manifest
 from fedward_protocol.plan import Plan
 
@@ -80,7 +81,7 @@ def trainer_states(namespace: str | None) -> Iterator[TrainerState]:
     }
     for found in listed(kubectl, SITE_JOBS, *within(namespace)):
         name, job = found["metadata"]["name"], found["spec"]["job"]
-        recorded = (found.get("status") or {}).get("conditions") or ()
+        recorded = conditions_of(found)
         is_refused = _verdict(found) in (reasons.DECLINED, reasons.TERMS_ENDED)
         has_ended = conditions.find_outcome(recorded) is not None or is_refused
         if name in owners:
@@ -103,5 +104,5 @@ def _may_have_local_layers(site_job: Manifest) -> bool:
 
 
 def _verdict(site_job: Manifest) -> str | None:
-    recorded = (site_job.get("status") or {}).get("conditions") or ()
+    recorded = conditions_of(site_job)
     return (conditions.find(recorded, "Admitted") or {}).get("reason")

@@ -9,6 +9,7 @@ from fedward_cli.cluster.kubectl import JOBS, ClusterError, ForbiddenError, Kube
 from fedward_cli.observation.progress import Progress, SiteProgress
 from fedward_cli.records.metrics import shown_overall
 from fedward_operator import conditions
+from fedward_operator.api.statuses import status_of_job
 from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 
@@ -48,7 +49,7 @@ def follow_job(
 
 def of_job(job: Manifest) -> Progress:
     """Read the progress from a FederatedJob's status."""
-    spec, status = job["spec"], job.get("status") or {}
+    spec, status = job["spec"], status_of_job(job)
     current = status.get("conditions") or ()
     metric, label = shown_overall((spec.get("evaluation") or {}).get("metric", ""), status.get("metrics") or {})
     reasons = (("Failed", "True"), ("Admitted", "False"), ("Running", "True"), ("Running", "False"))

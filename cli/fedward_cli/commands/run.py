@@ -171,12 +171,13 @@ def _show_plan_of_hub(name: Path | None, namespace: str, output: Format) -> None
     from fedward_cli.cluster.plans import read_plan
     from fedward_cli.jobs.yaml_text import dump_all
     from fedward_cli.local.plan import shown_plan
+    from fedward_operator.api.statuses import status_of_job
 
     if name is None or name.is_file():
         raise InputError(f"--namespace needs the name of a job; `kubectl get fjob -n {namespace}` lists them")
     job = find_job(str(name), namespace, kubectl)
-    document = {"plan": shown_plan(read_plan(job, kubectl))}
-    if choices := job.get("status", {}).get("choices"):
+    document: dict[str, object] = {"plan": shown_plan(read_plan(job, kubectl))}
+    if choices := status_of_job(job).get("choices"):
         document["choices"] = choices
     if output is Format.TEXT:
         typer.echo(dump_all([document]), nl=False)

@@ -10,6 +10,7 @@ import yaml
 from fedward_cli.cluster.authority import find_authority
 from fedward_cli.cluster.kubectl import JOBS, find, kubectl
 from fedward_cli.cluster.sites import rights
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.conditions import find_outcome
 from fedward_operator.manifests import Manifest
 
@@ -31,7 +32,7 @@ def manifests(namespace: str) -> str:
         if not site.get("spec", {}).get("revoked"):
             documents += rights(site["metadata"]["name"])
     for job in _all(JOBS):
-        if find_outcome(job.get("status", {}).get("conditions", ())) is None:
+        if find_outcome(conditions_of(job)) is None:
             documents += [each for each in _of_job(job) if each not in documents]
     return _HEADER.format(federation=federation) + yaml.safe_dump_all(documents, sort_keys=False, explicit_start=True)
 

@@ -9,6 +9,8 @@ from fedward_cli.cluster.kubectl import JOBS, ForbiddenError, kubectl, listed, w
 from fedward_cli.cluster.watch import of_job
 from fedward_cli.deprecated.documents import of_progress
 from fedward_operator import conditions, naming
+from fedward_operator.api.statuses import status_of_job, status_of_site
+from fedward_operator.api.typed_dicts import FederatedSiteStatusDict
 from fedward_operator.diagnosis import Level, ObjectProblem, diagnose
 from fedward_operator.manifests import Manifest
 
@@ -56,7 +58,7 @@ def _of_finding(finding: ObjectProblem) -> Manifest:
 
 def of_description(job: Manifest) -> Manifest:
     """Return the `--output` document for a FederatedJob or a SiteJob, with its Kubernetes Events."""
-    metadata, spec, status = job["metadata"], job["spec"], job.get("status", {})
+    metadata, spec, status = job["metadata"], job["spec"], status_of_job(job)
     name = f"{metadata['namespace']}/{metadata['name']}"
     is_at_hub = job["kind"] == "FederatedJob"
     if is_at_hub:
@@ -112,7 +114,7 @@ def of_sites(namespace: str | None) -> Manifest:
 
 
 def _of_site(site: Manifest, jobs: list[Manifest], requests: list[Manifest]) -> Manifest:
-    name, spec, status = site["metadata"]["name"], site.get("spec", {}), site.get("status", {})
+    name, spec, status = site["metadata"]["name"], site.get("spec", {}), status_of_site(site)
     connection = conditions.find(status.get("conditions", ()), "Connected") or {}
     is_connected = connection.get("status") == "True"
     return {
@@ -129,13 +131,13 @@ def _of_site(site: Manifest, jobs: list[Manifest], requests: list[Manifest]) -> 
         "jobs": [
             "{namespace}/{name}".format(**job["metadata"])
             for job in jobs
-            for part in job.get("status", {}).get("sites", ())
+            for part in status_of_job(job).get("sites", ())
             if part["name"] == name and part["state"] in _ACTIVE
         ],
     }
 
 
-def _certificate(site: str, status: Manifest, requests: list[Manifest]) -> str | None:
+def _certificate(site: str, status: FederatedSiteStatusDict, requests: list[Manifest]) -> str | None:
     for request in requests:
         answer = request.get("status", {})
         if request["metadata"]["name"] == naming.certificate_request(site) and "certificate" not in answer:

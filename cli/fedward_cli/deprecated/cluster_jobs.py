@@ -19,6 +19,7 @@ from fedward_cli.cluster.kubectl import (
     within,
 )
 from fedward_operator import naming
+from fedward_operator.api.statuses import status_of_job
 from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 
@@ -54,7 +55,7 @@ def log_lines(job: Manifest, site: str | None, since: str | None, follow: bool) 
     """
     name = job["metadata"]["name"]
     if job["kind"] == "FederatedJob":
-        sites = [each["name"] for each in job.get("status", {}).get("sites", ())]
+        sites = [each["name"] for each in status_of_job(job).get("sites", ())]
         selector = f"{naming.LABEL_COMPONENT}=aggregator,{naming.LABEL_JOB}={name}"
     else:
         sites = [job["spec"]["site"]]

@@ -13,6 +13,7 @@ from fedward_cli.cluster.kubectl import ClusterError, find_job, kubectl
 from fedward_cli.cluster.plans import read_plan
 from fedward_cli.errors import InputError
 from fedward_operator import conditions
+from fedward_operator.api.statuses import conditions_of
 from fedward_operator.manifests import Manifest
 from fedward_protocol.plan import Plan, ScoreNoise
 from fedward_protocol.plan.evaluation import SCORE_EPSILONS
@@ -28,7 +29,7 @@ def find_completed(name: str, namespace: str | None) -> tuple[Manifest, Plan]:
         ClusterError: there is no such job, or its plan is gone.
     """
     job = find_job(name, namespace, kubectl)
-    if not conditions.holds(job.get("status", {}).get("conditions", ()), "Completed"):
+    if not conditions.holds(conditions_of(job), "Completed"):
         raise ClusterError(f"{name} has not completed, so it has delivered no model; see `fedward watch {name}`")
     return job, read_plan(job, kubectl)
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.records import WARNINGS, DataWarning, Problem, Warnings, write_record
 from fedward_operator import conditions, reasons
+from fedward_operator.api.statuses import EndedJobDict
 from fedward_operator.hub import cautions
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -20,13 +20,11 @@ _REMEDY = "Look it up in docs/reference/data-warnings.md. At the hospital, fedwa
 
 
 def write_cluster_job(
-    folder: Folder, status: Mapping[str, Any], history: Iterable[pb.Observation], model: Path | None
+    folder: Folder, status: EndedJobDict, history: Iterable[pb.Observation], model: Path | None
 ) -> Path:
     """Fill a folder that has the plan of an ended job like that of a local run, and return its report.
 
     Args:
-        status: The job's `state`, `attempt`, `startTime`, `completionTime` and `conditions`, the `reason` and `message`
-            of its failure, its `dataWarnings`, and its `image` if it has its own. Only `state` is required.
         history: The aggregator's messages, the status first.
         model: The delivered model, if there is one.
     """

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 from pydantic import ValidationError
 
@@ -24,7 +24,8 @@ from fedward_cli.local.processes import check_trainer_installed
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import ModelSource, PodTemplate, Resources, SiteJobSpec
 from fedward_operator.api.policy import InspectedDataset, SitePolicySpec
-from fedward_operator.api.typed_dicts import SiteJobDict
+from fedward_operator.api.statuses import conditions_of, status_of_policy, status_of_site_job
+from fedward_operator.api.typed_dicts import ConditionDict, SiteJobDict
 from fedward_operator.manifests import Manifest
 from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
@@ -91,7 +92,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
     if plan.digest().hex() != spec.plan_digest:
         raise ClusterError(f"{found['metadata']['name']}: its plan is not the one that its digest names; decline it")
     policy, inspected, isolated = _read_policy(namespace, spec.dataset, run)
-    admitted = conditions.find((found.get("status") or {}).get("conditions") or (), "Admitted") or {}
+    admitted = conditions.find(conditions_of(found), "Admitted") or {}
     is_rejected = admitted.get("status") == "False" and find_refusal(view_site_job(cast(SiteJobDict, found))) is None
     spent, ledger_doubt = _read_spent(namespace, spec.dataset, policy)
     return Subject(
@@ -198,7 +199,7 @@ def _measured(subject: Subject) -> Subject:
     return replace(subject, traffic=sizes, parameters=model.trained_parameters(plan))
 
 
-def _state(found: Manifest, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> str:
+def _state(found: Manifest, spec: SiteJobSpec, admitted: ConditionDict) -> str:
     job = view_site_job(cast(SiteJobDict, found))
     if job.decliner:
         return f"declined by {job.decliner}" + (f": {job.decline_reason}" if job.decline_reason else "")
@@ -214,7 +215,7 @@ def _state(found: Manifest, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> s
 
 def _read_policy(
     namespace: str, dataset: str, run: Kubectl
-) -> tuple[SitePolicySpec | None, InspectedDataset | None, Mapping[str, Any] | None]:
+) -> tuple[SitePolicySpec | None, InspectedDataset | None, ConditionDict | None]:
     """Return the site's policy for a data set, that data set's last inspection, and the policy's condition Isolated.
 
     That condition says whether the trainers' network is isolated. All three are None if the policy cannot be read.
@@ -222,7 +223,7 @@ def _read_policy(
     try:
         (found,) = listed(run, "sitepolicies.fedward.io", *within(namespace))
         policy = SitePolicySpec.model_validate(found["spec"]).for_dataset(dataset)
-        status = found.get("status") or {}
+        status = status_of_policy(found)
         results = map(InspectedDataset.model_validate, status.get("datasets") or ())
         isolated = conditions.find(status.get("conditions") or (), isolation.CONDITION)
         return policy, next((each for each in results if each.name == dataset), None), isolated
@@ -256,7 +257,7 @@ def _approved_before(found: Manifest, run: Kubectl) -> Iterator[SiteJobSpec]:
     # Not `listed`, which would alter the plans.
     others = json.loads(run(["get", SITE_JOBS, "-o", "json", *within(found["metadata"]["namespace"])]))["items"]
     for other in others:
-        is_approved = "approval" in (other.get("status") or {})
+        is_approved = status_of_site_job(other).get("approval") is not None
         is_other = other["metadata"]["uid"] != found["metadata"]["uid"]
         if is_approved and is_other and other["spec"]["dataset"] == found["spec"]["dataset"]:
             with suppress(ClusterError):

@@ -9,12 +9,12 @@ import signal
 import sys
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.cluster_job import write_cluster_job
 from fedward_cli.tracking.metrics import Metrics
 from fedward_cli.tracking.track import SETTINGS, track
+from fedward_operator.api.statuses import EndedJobDict
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import serve
 from fedward_server.export import reading
@@ -46,7 +46,7 @@ def main() -> int:
         return 0 if track(chosen.folder, None, None, say, on_attempt=metrics.record) else 1
 
 
-def collect(volume: Path, plan_file: Path, status: dict[str, Any], folder: Folder) -> None:
+def collect(volume: Path, plan_file: Path, status: EndedJobDict, folder: Folder) -> None:
     """Write the folder of a FederatedJob that has ended, without the updates of single sites.
 
     Args:

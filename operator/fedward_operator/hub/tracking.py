@@ -10,6 +10,7 @@ import logging
 
 from fedward_operator import naming
 from fedward_operator.api.job import CREDENTIALS, FederatedJobSpec
+from fedward_operator.api.statuses import EndedJobDict
 from fedward_operator.api.typed_dicts import FederatedJobDict
 from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubCaches, own
@@ -45,7 +46,7 @@ def network_policy(owner: Owner, settings: HubSettings) -> Manifest:
     return child_manifest(kinds.NETWORK_POLICY, owner, naming.tracker(owner.name), spec=spec)
 
 
-def tracker_job(owner: Owner, spec: FederatedJobSpec, ended: Manifest, settings: HubSettings) -> Manifest:
+def tracker_job(owner: Owner, spec: FederatedJobSpec, ended: EndedJobDict, settings: HubSettings) -> Manifest:
     """Return the Kubernetes Job that logs a FederatedJob to MLflow; `ended` is the outcome, passed as `--status`."""
     assert spec.tracking is not None
     head = child_manifest(kinds.JOB, owner, naming.tracker(owner.name))
@@ -115,13 +116,13 @@ class TrackerReconciler:
             pod.owner == owner.uid and pod.phase not in ("Succeeded", "Failed") for pod in pods
         ):
             return None  # the aggregator still uses the volume
-        ended = {
-            "state": decision.stage.name.capitalize(),
+        ended: EndedJobDict = {
+            "state": "Completed" if decision.stage is Stage.COMPLETED else "Failed",
             "attempt": decision.attempt,
             "startTime": status.get("startTime"),
             "completionTime": status["completionTime"],
-            "reason": decision.why and decision.why.reason,
-            "message": decision.why and decision.why.message,
+            "reason": decision.why.reason if decision.why else None,
+            "message": decision.why.message if decision.why else None,
             "conditions": [each for each in status.get("conditions") or () if each["type"] in _REPORTED],
             "dataWarnings": status.get("dataWarnings"),
         }
