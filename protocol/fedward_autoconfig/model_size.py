@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from fedward_autoconfig.segmentation.networks import stated_dynunet
+from fedward_autoconfig.segmentation.networks import stated_topology
 from fedward_autoconfig.spec.draft import ConfigurationError
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.model import DINOV2, DINOV2_PROBE, MOBILENET, MOBILENET_UNET, RESNET_UNET
-
-_BACKBONE = 25_000_000
-_FIXED = {MOBILENET: 2_000_000, MOBILENET_UNET: 2_000_000, RESNET_UNET: 5_000_000, DINOV2_PROBE: _BACKBONE}
-"""These networks vary only in their first and last layers."""
 
 
 def most_weights(plan: Plan) -> int | None:
@@ -18,14 +13,15 @@ def most_weights(plan: Plan) -> int | None:
     network = plan.model.network
     if network is None or not plan.model.is_built_in:
         return None
-    if network.name == DINOV2:
+    row = network.row
+    if row.has_frozen_blocks and row.most_weights:
         # For each feature, a linear head's solver keeps about 70 values per logit, and slice attention a few hundred.
         logits = sum(classifier.logit_counts(plan.data))
-        return _BACKBONE + classifier.case_features(plan.data, plan.training) * (100 * logits + 1000)
-    if network.name != "DynUNet":
-        return _FIXED.get(network.name)
+        return row.most_weights + classifier.case_features(plan.data, plan.training) * (100 * logits + 1000)
+    if not row.fits_stages:
+        return row.most_weights
     try:
-        topology = stated_dynunet(network.args, len(plan.training.patch))
+        topology = stated_topology(network.args, len(plan.training.patch))
     except ConfigurationError:
         return None
     # MONAI lists each layer under two names. The rest is for normalisation, residual connections and output layers.

@@ -13,9 +13,9 @@ from fedward_protocol.dinov2_sizes import COLOURS as COLOURS
 from fedward_protocol.dinov2_sizes import DEPTH as DEPTH
 from fedward_protocol.dinov2_sizes import PATCH_SIDE as PATCH_SIDE
 from fedward_protocol.dinov2_sizes import WIDTH as WIDTH
+from fedward_protocol.networks.row import WholeBackbone
+from fedward_protocol.networks.table import DEFAULT_CLASSIFIER, network_names
 from fedward_protocol.plan import Data, Model, Network, Plan, Target, Training, metric_name
-from fedward_protocol.plan.model import CLASSIFIERS, DINOV2, MOBILENET
-from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 
 FIRST_STEP = 3
 """The round of L-BFGS's first step on a linear head. Earlier rounds average the features' statistics and a gradient."""
@@ -31,13 +31,7 @@ ONLY_PICTURES = (
     "examples/classification/measurements.py"
 )
 """What the plan and the warning about an untrained model say of a job that classifies volumes."""
-MOBILENET_FOR_VOLUMES = f"a {MOBILENET} classifies only 2D images; for volumes, set model.network.name to {DINOV2}"
-MOBILENET_WITH_PRIVACY = (
-    f"differential privacy trains only a linear head, and no {MOBILENET}; set model.network.name to {DINOV2}"
-)
 _ONLY_FOR_A_HEAD = "applies to a linear head only; for fine-tuning set training.optimizer.weightDecay"
-_SMALLEST_MOBILENET_SIDE = 32
-"""With less, batch normalisation could be left with a single value."""
 _MOST_SCORED_CLASSES = 256
 _LONGEST_KEY = 56
 
@@ -63,7 +57,7 @@ class Architecture(BaseModel):
 
 
 class _WholeNetwork(Architecture):
-    """The architecture of a MobileNetV3, which has no arguments, and of which every layer trains."""
+    """The architecture of a classifier that has no arguments, and of which every layer trains."""
 
     @property
     def is_frozen(self) -> bool:
@@ -87,14 +81,25 @@ class ScoredClass:
 
 def architecture_of(model: Model) -> Architecture:
     """Return `model.network.args` of a classification job as an `Architecture`."""
-    if has_mobilenet(model):
+    if trains_all_layers(model):
         return _WholeNetwork.model_validate({})
     return Architecture.model_validate((model.network or Network()).args)
 
 
-def has_mobilenet(model: Model) -> bool:
-    """Return whether a classifier's network is the MobileNetV3, and not DINOv2."""
-    return model.network is not None and model.network.name == MOBILENET
+def trains_all_layers(model: Model) -> bool:
+    """Return whether a classifier's whole backbone trains, and not only its head and last blocks."""
+    return model.network_row.whole_backbone is not None
+
+
+def refusal_of_volumes(name: str) -> str:
+    """Return cause and remedy for a job that gives volumes to a classifier whose whole backbone trains."""
+    return f"a {name} classifies only 2D images; for volumes, set model.network.name to {DEFAULT_CLASSIFIER.name}"
+
+
+def refusal_of_privacy(name: str) -> str:
+    """Return cause and remedy for a private job with a classifier whose whole backbone trains."""
+    remedy = f"set model.network.name to {DEFAULT_CLASSIFIER.name}"
+    return f"differential privacy trains only a linear head, and no {name}; {remedy}"
 
 
 def has_exact_head(plan: Plan) -> bool:
@@ -210,33 +215,39 @@ def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[st
     """Yield the path of each invalid or contradictory field of a classification job, with cause and remedy."""
     yield from _target_conflicts(data)
     network = model.network or Network()
-    if network.name not in CLASSIFIERS:
-        yield "model.network.name", f"classification uses the network {' or '.join(CLASSIFIERS)}; name one of them"
+    known = network_names(lambda row: row.task.has_targets)
+    if network.name not in known:
+        yield "model.network.name", f"classification uses the network {' or '.join(known)}; name one of them"
         return
     if training.normalization and len(training.normalization) != len(data.modalities):
         yield "training.normalization", f"needs one entry for each of the {len(data.modalities)} data.modalities"
-    if has_mobilenet(model):
-        yield from _mobilenet_conflicts(network, training)
+    if backbone := network.row.whole_backbone:
+        yield from _whole_backbone_conflicts(network, backbone, training)
     else:
-        yield from _dinov2_conflicts(model, network, training)
+        yield from _frozen_blocks_conflicts(model, network, training)
 
 
-def _mobilenet_conflicts(network: Network, training: Training) -> Iterator[tuple[str, str]]:
+def _whole_backbone_conflicts(
+    network: Network, backbone: WholeBackbone, training: Training
+) -> Iterator[tuple[str, str]]:
     if network.args:
-        yield "model.network.args", f"a {MOBILENET} takes no arguments; remove them"
-    if network.pretrained not in (None, MOBILENET_V3.name):
-        yield "model.network.pretrained", f"set it to {MOBILENET_V3.name}, the weights of this network"
+        yield "model.network.args", f"a {network.name} takes no arguments; remove them"
+    if network.pretrained and not network.row.fits(network.pretrained):
+        yield "model.network.pretrained", f"set it to {network.row.required_weights.name}, the weights of this network"
     if has_volumes(training):
-        yield "model.network.name", MOBILENET_FOR_VOLUMES
-    elif min(training.patch) < _SMALLEST_MOBILENET_SIDE:
-        yield "training.patch", f"a {MOBILENET} needs at least {_SMALLEST_MOBILENET_SIDE} pixels on each side; raise it"
+        yield "model.network.name", refusal_of_volumes(network.name)
+    elif min(training.patch) < backbone.smallest_side:
+        yield (
+            "training.patch",
+            f"a {network.name} needs at least {backbone.smallest_side} pixels on each side; raise it",
+        )
     if training.differential_privacy:
-        yield "training.differentialPrivacy", MOBILENET_WITH_PRIVACY
+        yield "training.differentialPrivacy", refusal_of_privacy(network.name)
     if training.penalties:
         yield "training.penalties", _ONLY_FOR_A_HEAD
 
 
-def _dinov2_conflicts(model: Model, network: Network, training: Training) -> Iterator[tuple[str, str]]:
+def _frozen_blocks_conflicts(model: Model, network: Network, training: Training) -> Iterator[tuple[str, str]]:
     try:
         architecture = architecture_of(model)
     except ValidationError as error:
@@ -249,8 +260,8 @@ def _dinov2_conflicts(model: Model, network: Network, training: Training) -> Ite
     if architecture.trained_blocks > architecture.depth:
         yield "model.network.args.trained_blocks", f"the backbone has {architecture.depth} blocks; lower it"
     needs_weights = architecture.is_frozen or network.pretrained is not None
-    if needs_weights and network.pretrained != DINOV2_SMALL.name:
-        yield "model.network.pretrained", f"set it to {DINOV2_SMALL.name}, the weights of this network"
+    if needs_weights and not network.row.fits(network.pretrained):
+        yield "model.network.pretrained", f"set it to {network.row.required_weights.name}, the weights of this network"
     if any(side % PATCH_SIDE for side in training.patch[:2]):
         size = f"width and height must be multiples of {PATCH_SIDE}"
         yield "training.patch", f"{size}, such as [224, 224] for 2D images, or [224, 224, 32] for up to 32 slices"

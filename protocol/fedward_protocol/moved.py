@@ -189,6 +189,13 @@ The entry of a package also covers those of its modules that have no entry of th
 """
 
 RENAMED: dict[str, str] = {
+    "fedward_autoconfig.segmentation.networks.dynunet": "fedward_autoconfig.segmentation.networks.fitted_topology",
+    "fedward_autoconfig.segmentation.networks.stated_dynunet": (
+        "fedward_autoconfig.segmentation.networks.stated_topology"
+    ),
+    "fedward_autoconfig.segmentation.sparse_vector.continues_mobilenet": (
+        "fedward_autoconfig.segmentation.sparse_vector.continues_tuned_network"
+    ),
     "fedward_autoconfig.classification.configure_classification": (
         "fedward_autoconfig.classification.rules.configure_classification"
     ),
@@ -292,6 +299,16 @@ RENAMED: dict[str, str] = {
     "fedward_protocol.datasets.opt_out_matching.Verdict": "fedward_protocol.datasets.opt_out_matching.LineMatch",
     "fedward_protocol.label_check.findings.Finding": "fedward_protocol.label_check.findings.CaseFinding",
     "fedward_protocol.label_check.verdicts.Verdict": "fedward_protocol.label_check.verdicts.LabelJudgement",
+    "fedward_protocol.classifier.MOBILENET_FOR_VOLUMES": "fedward_protocol.networks.deprecated.MOBILENET_FOR_VOLUMES",
+    "fedward_protocol.classifier.MOBILENET_WITH_PRIVACY": "fedward_protocol.networks.deprecated.MOBILENET_WITH_PRIVACY",
+    "fedward_protocol.classifier.has_mobilenet": "fedward_protocol.classifier.trains_all_layers",
+    "fedward_protocol.plan.model.CLASSIFIERS": "fedward_protocol.networks.deprecated.CLASSIFIERS",
+    "fedward_protocol.plan.model.DINOV2": "fedward_protocol.networks.deprecated.DINOV2",
+    "fedward_protocol.plan.model.DINOV2_PROBE": "fedward_protocol.networks.deprecated.DINOV2_PROBE",
+    "fedward_protocol.plan.model.MOBILENET": "fedward_protocol.networks.deprecated.MOBILENET",
+    "fedward_protocol.plan.model.MOBILENET_UNET": "fedward_protocol.networks.deprecated.MOBILENET_UNET",
+    "fedward_protocol.plan.model.RESNET_UNET": "fedward_protocol.networks.deprecated.RESNET_UNET",
+    "fedward_protocol.plan.model.SLICE_NETWORKS": "fedward_protocol.networks.deprecated.SLICE_NETWORKS",
     "fedward_server.screening.Verdict": "fedward_server.screening.UpdateFinding",
 }
 """Maps each name that a module has lost, because it was renamed or went to another module, to where it is now.

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Literal
+
+WeightsName = Literal["timm/resnet18.a1_in1k", "timm/mobilenetv3_large_100.ra_in1k", "facebook/dinov2-small"]
 
 
 @dataclass(frozen=True, slots=True)

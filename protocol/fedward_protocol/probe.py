@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_protocol.plan import Model, Training
-from fedward_protocol.plan.model import DINOV2_PROBE
-from fedward_protocol.pretrained import DINOV2_SMALL
 
 FIELDS_OF_STEPS = (
     "training.localEpochs",
@@ -32,10 +30,11 @@ def conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:
     """Yield the path of each field whose value does not work with a DINOv2Probe, with cause and remedy."""
     if not (model.network and model.is_probe):
         return
-    if model.network.pretrained != DINOV2_SMALL.name:
-        yield "model.network.pretrained", f"set it to {DINOV2_SMALL.name}, the weights of this network"
+    row = model.network.row
+    if not row.fits(model.network.pretrained):
+        yield "model.network.pretrained", f"set it to {row.required_weights.name}, the weights of this network"
     if len(training.patch) == 3 and training.patch[model.network.slice_axis(3) or 0] != 1:
-        yield "training.patch", f"a {DINOV2_PROBE} takes one slice at a time; set it to 1 along the slice axis"
+        yield "training.patch", f"a {row.name} takes one slice at a time; set it to 1 along the slice axis"
     refused = {
         "model.trainable": model.trainable,
         "training.channelDropout": training.channel_dropout,
@@ -43,5 +42,5 @@ def conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:
         "training.updateRms": training.update_rms,
         "training.localSteps": (training.local_steps or 1) > 1,
     }
-    cause = f"a {DINOV2_PROBE} trains its whole head with one step in a round, on features that never change"
+    cause = f"a {row.name} trains its whole head with one step in a round, on features that never change"
     yield from ((field, f"{cause}; remove it, or name another network") for field, value in refused.items() if value)

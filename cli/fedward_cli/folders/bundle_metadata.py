@@ -13,7 +13,6 @@ from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.pretrained import PRETRAINED
 
 _SCHEMA = "https://github.com/Project-MONAI/MONAI-extra-test-data/releases/download/0.8.1/meta_schema_20240725.json"
-_TRANSFORMERS = ("SwinUNETR", "UNETR")
 _LICENCE = """\
 The weights in models/ come with no licence. Those who trained the model decide on one, within their agreements with
 the hospitals. State it here{metadata} in the copy that you pass on.
@@ -95,11 +94,7 @@ def _required_packages(plan: Plan, network: Network) -> list[str]:
         packages.append("pillow")
     if plan.training.largest_component:
         packages.append("scikit-image")
-    if network.name in _TRANSFORMERS:
-        packages.append("einops")
-    if plan.model.is_probe:
-        packages.append("timm")
-    return packages
+    return [*packages, *network.row.packages]
 
 
 def _version(package: str) -> str:

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Collection, Sequence
 from importlib import resources
+
+_OWN_IMPORT = re.compile(r"from (?P<path>fedward[\w.]*\.(?P<name>\w+)) import")
 
 
 def copied_sources(modules: Sequence[str]) -> dict[str, str]:
     """Return the source code of these modules by file name, changed so that the files work side by side in one folder.
 
-    Where one of them imports another, `from package.module import` becomes `from module import`.
+    The modules of Fedward that they import are included, and `from package.module import` becomes `from module import`.
     """
     sources = {}
-    for module in modules:
+    waiting = list(modules)
+    copied = set()
+    while waiting:
+        module = waiting.pop()
+        copied.add(module)
         package, _, name = module.rpartition(".")
         text = (resources.files(package) / f"{name}.py").read_text(encoding="utf-8")
-        for other in modules:
-            text = text.replace(f"from {other} import", f"from {other.rpartition('.')[2]} import")
-        sources[f"{name}.py"] = text
+        waiting += [found["path"] for found in _OWN_IMPORT.finditer(text) if found["path"] not in copied]
+        sources[f"{name}.py"] = _OWN_IMPORT.sub(r"from \g<name> import", text)
     return sources
 
 

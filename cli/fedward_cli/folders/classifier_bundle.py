@@ -14,26 +14,7 @@ from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.scaling import normalization_of
 
-_MODULES = (
-    "fedward_imaging.arrays",
-    "fedward_imaging.classification.backbone",
-    "fedward_imaging.classification.classify",
-    "fedward_imaging.classification.encoder",
-    "fedward_imaging.classification.head",
-    "fedward_imaging.classification.layers",
-    "fedward_imaging.classification.logistic",
-    "fedward_imaging.classification.mobilenet_backbone",
-    "fedward_imaging.classification.scan_network",
-    "fedward_imaging.classification.slices",
-    "fedward_imaging.io.grids",
-    "fedward_imaging.training.dinov2",
-    "fedward_imaging.training.encoders",
-    "fedward_imaging.training.grey_range",
-    "fedward_imaging.training.mobilenet",
-    "fedward_imaging.training.slice_choice",
-    "fedward_protocol.dinov2_sizes",
-    "fedward_protocol.linear_head",
-)
+_PROGRAM = "fedward_imaging.classification.classify"
 _PACKAGES = ("nibabel", "numpy", "pillow", "safetensors", "timm", "torch")
 
 
@@ -42,6 +23,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
     architecture = classifier.architecture_of(plan.model)
     by_target = classifier.thresholds_by_target(plan.data, thresholds)
     counts = classifier.logit_counts(plan.data)
+    row = plan.model.network_row
     settings = {
         "channels": plan.data.modalities,
         "colours": [colour_index(name) for name in wanted_channels(plan.data)],
@@ -52,7 +34,8 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
         "depth": architecture.depth,
         "is_frozen": architecture.is_frozen,
         "features": classifier.slice_features(plan.data),
-        "mobilenet_channels": len(plan.data.modalities) if classifier.has_mobilenet(plan.model) else None,
+        "mobilenet_channels": len(plan.data.modalities) if classifier.trains_all_layers(plan.model) else None,
+        "backbone": f"{row.module.rpartition('.')[2]}:{row.whole_backbone.class_name}" if row.whole_backbone else None,
         "targets": [
             {
                 "name": target.name,
@@ -63,12 +46,13 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
             for number, target in enumerate(plan.data.targets or ())
         ],
     }
-    sources = copied_sources(_MODULES)
+    sources = copied_sources([_PROGRAM, row.module])
+    packages = sorted({*_PACKAGES, *row.packages})
     return {
         **sources,
         "classify.py": importable_from_outside(sources["classify.py"], sources),
         "README.md": classifier_readme(plan),
         "configs/classifier.json": json.dumps(settings, indent=2) + "\n",
-        "requirements.txt": "".join(f"{name}>={lowest_version(name)}\n" for name in _PACKAGES),
+        "requirements.txt": "".join(f"{name}>={lowest_version(name)}\n" for name in packages),
         "LICENSE": licence(plan, has_metadata=False),
     }

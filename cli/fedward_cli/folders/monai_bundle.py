@@ -20,16 +20,12 @@ from fedward_imaging.segmentation.specification import is_softmax, network_argum
 from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
-from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
 _BESIDE_THE_NETWORK = json.dumps([LARGEST_COMPONENT_VOTES, *PROFILES])
 """The tensors of a model that belong to no layer, as a list in Python's syntax."""
 _SEGMENTATION = "fedward_imaging.segmentation"
-_PROTOCOL = "fedward_protocol"
-_TRAINING = "fedward_imaging.training"
-_MODULES = {DINOV2_PROBE: "dinov2_probe", MOBILENET_UNET: "mobilenet_unet", RESNET_UNET: "resnet_unet"}
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
     "{'filename_or_obj': x.meta.get('filename_or_obj', 'scan')})"
@@ -120,19 +116,9 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
 
 def _sources(plan: Plan, network: Network) -> dict[str, str]:
     """Return the Python source files, by name, of the job's network and inferer if MONAI lacks them."""
-    modules = []
-    if network.name in _MODULES:
-        modules += [
-            f"{_SEGMENTATION}.{_MODULES[network.name]}",
-            f"{_SEGMENTATION}.slice_network",
-            f"{_TRAINING}.encoders",
-        ]
-    if network.name == MOBILENET_UNET:
-        modules.append(f"{_TRAINING}.mobilenet")
-    if plan.model.is_probe:
-        modules += [f"{_TRAINING}.dinov2", f"{_PROTOCOL}.dinov2_sizes"]
+    modules = [] if network.row.is_in_monai else [network.row.module]
     if plan.training.fit_windows:
-        modules += [f"{_SEGMENTATION}.fitted_windows", f"{_PROTOCOL}.window_sizes"]
+        modules.append(f"{_SEGMENTATION}.fitted_windows")
     return copied_sources(modules)
 
 
@@ -224,7 +210,8 @@ def _loading(plan: Plan) -> list[dict[str, Any]]:
 
 
 def _constructor(plan: Plan, network: Network) -> dict[str, Any]:
-    module = _MODULES.get(network.name, "monai.networks.nets")
+    row = network.row
+    module = row.module if row.is_in_monai else row.module.rpartition(".")[2]
     if plan.model.is_probe:
         return {"_target_": f"{module}.with_encoder", "weights": f"$@bundle_root + '/models/{BACKBONE}'"}
     return {"_target_": f"{module}.{network.name}"}

@@ -30,7 +30,9 @@ from fedward_imaging.training.pretrained import UnreachableError, find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
-from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
+from fedward_protocol.networks.row import BuiltInNetwork
+from fedward_protocol.networks.table import FALLBACK_SLICE_NETWORK, network_with_tensors
+from fedward_protocol.plan import Network
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
@@ -42,10 +44,6 @@ _DEFAULT_MEMORY_MIB = 8192
 _NO_PROFILES = Obstacle(
     Capability.COARSE_PROFILE, "a site's policy allows no profiles", "remove the setting", is_certain=False
 )
-_NO_MOBILENET_WEIGHTS = Obstacle(
-    Capability.MOBILENET, "its pretrained weights are not available", "name a folder with them in FEDWARD_PRETRAINED"
-)
-_NO_PROBE_WEIGHTS = replace(_NO_MOBILENET_WEIGHTS, capability=Capability.PROBE)
 
 
 def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
@@ -92,15 +90,16 @@ def configure_job(
     cards = machine.with_room(machine.gpus(), nsites) if runs_here else []
     limited = _within_gpu_memory(job.job, cards, nsites)
     initial = _slice_network_in(job.weights) if job.earlier is None else None
-    if initial == MOBILENET_UNET and limited.spec.model.network is None:
-        limited = _with_network(limited, initial)
+    starts_from_fallback = initial is FALLBACK_SLICE_NETWORK  # the rules then name it, and choose its head
+    if initial and not starts_from_fallback and limited.spec.model.network is None:
+        limited = _with_network(limited, initial.name)
     refuses_profiles = any(job.policies[site].spec.privacy.allow_profiles is False for site in found.statistics)
     obstacles = [_NO_PROFILES] if refuses_profiles else []
     complete = partial(
         configured,
         limited,
         found.before_split(limited.spec.data.test_fraction),
-        starts_from_resnet=initial == RESNET_UNET,
+        starts_from_resnet=starts_from_fallback,
         earlier=job.earlier,
         obstacles=obstacles,
     )
@@ -165,22 +164,24 @@ def _with_available_weights(
     explicit, choices = complete()
     missing = _missing_weights(given, explicit, say)
     may_download = not isinstance(missing, UnreachableError)
-    if missing and _has_network(explicit, DINOV2_PROBE):
-        say(f"warning: training uses no {DINOV2_PROBE}, which loses least to the noise, because {missing.detail}")
-        explicit, choices = complete(obstacles=[*obstacles, _NO_PROBE_WEIGHTS])
+    if missing and (network := _network_of(explicit)).is_probe:
+        say(f"warning: training uses no {network.name}, which loses least to the noise, because {missing.detail}")
+        explicit, choices = complete(obstacles=[*obstacles, _lack_of_weights(network)])
         is_weaker = True
         missing = _missing_weights(given, explicit, say, may_download=may_download)
     if missing:
-        is_mobilenet = _has_network(explicit, MOBILENET_UNET)
-        if is_mobilenet:  # the ResNet's weights may still be there
-            explicit, choices = complete(obstacles=[*obstacles, _NO_MOBILENET_WEIGHTS])
+        network = _network_of(explicit)
+        has_fallback = network.weights != FALLBACK_SLICE_NETWORK.weights
+        if has_fallback:
+            explicit, choices = complete(obstacles=[*obstacles, _lack_of_weights(network)])
         cause = missing.detail
-        if not is_mobilenet or _missing_weights(given, explicit, say, may_download=may_download):
+        if not has_fallback or _missing_weights(given, explicit, say, may_download=may_download):
             say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {cause}")
             explicit, choices = complete(has_pretrained=False)
             is_weaker = True
         else:
-            say(f"warning: training uses a {RESNET_UNET}, which takes over twice as long, because {cause}")
+            fallback = FALLBACK_SLICE_NETWORK.name
+            say(f"warning: training uses a {fallback}, which takes over twice as long, because {cause}")
     return explicit, choices, is_weaker
 
 
@@ -217,15 +218,13 @@ def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str]
     return job.with_spec(spec | {"data": spec["data"] | {"targets": targets}})
 
 
-def _slice_network_in(weights: Path | None) -> str | None:
-    """Return the name of the 2D U-Net (MobileNet or ResNet) whose tensors a weights file has, or else None."""
+def _slice_network_in(weights: Path | None) -> BuiltInNetwork | None:
+    """Return the slice network whose tensors a weights file has, or else None."""
     try:
         tensors = Layout.read(weights).offsets if weights else {}
     except RefusedError:  # of another format, which the trainer reads
         return None
-    if "encoder.bn1.unit" not in tensors:
-        return None
-    return MOBILENET_UNET if "encoder.conv_stem.weight" in tensors else RESNET_UNET
+    return network_with_tensors(tensors)
 
 
 def _with_network(job: FederatedJob, name: str) -> FederatedJob:
@@ -234,8 +233,13 @@ def _with_network(job: FederatedJob, name: str) -> FederatedJob:
     return job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
 
 
-def _has_network(job: FederatedJob, name: str) -> bool:
-    return job.spec.model.network is not None and job.spec.model.network.name == name
+def _network_of(job: FederatedJob) -> BuiltInNetwork:
+    return (job.spec.model.network or Network()).row
+
+
+def _lack_of_weights(network: BuiltInNetwork) -> Obstacle:
+    remedy = "name a folder with them in FEDWARD_PRETRAINED"
+    return Obstacle(network, "its pretrained weights are not available", remedy)
 
 
 def _missing_weights(
@@ -249,14 +253,14 @@ def _missing_weights(
     network = explicit.spec.model.network
     if given.spec.model.network or not (network and network.pretrained):
         return None
-    if explicit.spec.model.initial and network.name in SLICE_NETWORKS:  # its encoder is among those weights
+    if explicit.spec.model.initial and network.row.slices:  # its encoder is among those weights
         return None
     weights = PRETRAINED[network.pretrained]
     say(f"looking for the pretrained weights {weights.credit()}")
     try:
         find_weights(weights, may_download=may_download)
     except RefusedError as refused:
-        if network.name not in SLICE_NETWORKS:
+        if not network.row.slices:
             raise InputError(refused.detail) from refused
         return refused
     return None

@@ -10,7 +10,6 @@ from fedward_cli.jobs import machine
 from fedward_cli.jobs.job_file import JobFile
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.model import DINOV2
 
 _SHORT_S = 600
 
@@ -46,7 +45,7 @@ def _notice(plan: Plan, cases: Sequence[int], cards: int) -> str | None:
 
 def trains_only_a_linear_head(plan: Plan) -> bool:
     """Return whether a built-in task trains on the features of a frozen backbone."""
-    if plan.model.network and plan.model.network.name == DINOV2:
+    if plan.model.network_row.has_frozen_blocks:
         return architecture_of(plan.model).is_frozen
     return plan.model.is_probe
 

@@ -12,12 +12,8 @@ from fedward_cli.report.between_sites import recognises_hospitals
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number, plural
 from fedward_protocol.label_check.evidence import Cause
-from fedward_protocol.plan.model import DINOV2, MOBILENET
-from fedward_protocol.scores.region_metrics import (
-    MOST_VOLUME_RATIO,
-    TOO_LARGE,
-    TOO_MANY_PIECES,
-)
+from fedward_protocol.networks.table import FALLBACK_CLASSIFIER, network_named
+from fedward_protocol.scores.region_metrics import MOST_VOLUME_RATIO, TOO_LARGE, TOO_MANY_PIECES
 
 _LEARNT = 0.2
 """The Dice of a region, or the sensitivity for a class, below which the model has not learnt it."""
@@ -47,18 +43,20 @@ def model_findings(board: list[SplitScores], result: Result, filters: Filters) -
 
 
 def _weak_features(board: list[SplitScores], result: Result) -> Iterator[Finding]:
-    """Name the MobileNetV3 as the next step if a classifier of pictures on DINOv2 has poor validation scores."""
-    has_dinov2 = result.network is not None and result.network.name == DINOV2
+    """Suggest another network if a classifier of pictures on frozen features has poor validation scores."""
+    network = network_named(result.network.name if result.network else None)
     has_pictures = getattr(result.task_record, "dimensions", None) == 2
     validation = next((each for each in board if each.split == "validation"), None)
-    if not (has_dinov2 and has_pictures and result.rounds_planned and validation):
+    if not (network.has_frozen_blocks and has_pictures and result.rounds_planned and validation):
         return
     if (auc := validation.get("", "auc")) and auc.value < _WEAK_AUC:
         yield Finding(
             code="AucLow",
             severity="note",
-            message=f"The validation AUC is below {_WEAK_AUC}. The features of {DINOV2} can miss subtle findings.",
-            remedy=f"Try --set model.network.name={MOBILENET}, which trains all its layers in minutes on a CPU.",
+            message=f"The validation AUC is below {_WEAK_AUC}. "
+            f"The features of {network.name} can miss subtle findings.",
+            remedy=f"Try --set model.network.name={FALLBACK_CLASSIFIER.name}, "
+            "which trains all its layers in minutes on a CPU.",
         )
 
 

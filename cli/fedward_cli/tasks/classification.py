@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 def _settings(plan: Plan) -> str:
     blocks = classifier.architecture_of(plan.model).trained_blocks
     method = f"last {blocks} blocks fine-tuned" if blocks else "frozen, with a linear head"
-    if classifier.has_mobilenet(plan.model):
+    if classifier.trains_all_layers(plan.model):
         method = "all layers fine-tuned"
     return f"{method}; {'; '.join(map(classifier.show_target, plan.data.targets or ()))}"
 

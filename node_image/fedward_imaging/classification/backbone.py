@@ -43,6 +43,12 @@ class Backbone(PictureEncoder):
         features = torch.cat([tokens[:, 0], tokens[:, 1:].mean(dim=1)], dim=1)
         return features.reshape(pictures.shape[0], -1)  # an export would fix `len` at the example's
 
+    def limit_training(self, blocks: int) -> None:
+        """Freeze all but the last blocks and the final normalisation."""
+        self.requires_grad_(False)
+        self.vit.blocks[-blocks:].requires_grad_(True)
+        self.vit.norm.requires_grad_(True)
+
     def evidence(self, pictures: torch.Tensor, gradient: torch.Tensor) -> torch.Tensor:
         """Return each patch's share in a score: through its final token, and through the last block's attention.
 

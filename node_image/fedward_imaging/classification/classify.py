@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import sys
 from pathlib import Path
+from pkgutil import resolve_name
 from types import SimpleNamespace
 from typing import Any
 
@@ -29,6 +30,18 @@ from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.io.grids import Grid, coincide, nifti_affine
 
 
+def _class_beside(name: str) -> Any:
+    """Import `module:Class` from the folder of this file, which is either a package of Fedward or a bundle."""
+    if package := Layers.__module__.rpartition(".")[0]:
+        return resolve_name(f"{package}.{name}")
+    folder = str(Path(__file__).resolve().parent)
+    sys.path.insert(0, folder)
+    try:
+        return resolve_name(name)
+    finally:
+        sys.path.remove(folder)
+
+
 class Classifier:
     """The trained classifier of a bundle, by default of the one that contains this file."""
 
@@ -40,7 +53,9 @@ class Classifier:
         self._layers: Layers | None = None
         if not settings["is_frozen"]:
             sizes = (settings["patch"], settings["depth"], settings["features"], sum(self._counts))
-            self._layers = Layers(*sizes, settings.get("mobilenet_channels"))
+            name = settings.get("backbone")
+            backbone = _class_beside(name)(len(settings["channels"])) if name else None
+            self._layers = Layers(*sizes, settings.get("mobilenet_channels"), backbone)
             own = self._layers.state_dict()
             trained = {name: self._tensors[name] for name, each in own.items() if each.is_floating_point()}
             self._layers.load_state_dict(own | trained)

@@ -14,13 +14,22 @@ SLICES_AT_A_TIME = 8
 
 
 class PictureEncoder(torch.nn.Module, ABC):
-    """Turns pictures (slices, channels, height, width) with values from 0 to 1 into features (slices, features)."""
+    """Turns pictures (slices, channels, height, width) with values from 0 to 1 into features (slices, features).
+
+    Attributes:
+        width: The number of features. Only a backbone in which every layer trains must set it.
+    """
+
+    width: int
 
     def describe(self, pictures: torch.Tensor) -> torch.Tensor:
         """Compute features without gradients, on the backbone's device and a few slices at a time."""
         device = next(self.parameters()).device
         with torch.no_grad():
             return torch.cat([self(part.to(device)) for part in torch.split(pictures, SLICES_AT_A_TIME)])
+
+    def limit_training(self, blocks: int) -> None:
+        """Freeze all but the last blocks. This does nothing to a backbone in which every layer trains."""
 
     @abstractmethod
     def evidence(self, pictures: torch.Tensor, gradient: torch.Tensor) -> torch.Tensor:

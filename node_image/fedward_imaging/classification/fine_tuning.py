@@ -23,7 +23,7 @@ from fedward_imaging.datasets.classified_cases import Example
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer
 from fedward_imaging.training.transfer import copy_ahead
-from fedward_protocol.classifier import has_mobilenet, logit_counts
+from fedward_protocol.classifier import logit_counts, trains_all_layers
 from fedward_protocol.plan import Plan, generator
 
 _NEW_LAYERS_RATE = 20
@@ -76,7 +76,7 @@ def fine_tune(
     if is_pretrained and task.round - 1 >= _ROUNDS_WITH_OWN_STATISTICS * task.rounds:
         fix_statistics(network)
     losses: list[float] = []
-    endless = _batches(len(examples), training.batch_size, task.seed, fill=has_mobilenet(plan.model))
+    endless = _batches(len(examples), training.batch_size, task.seed, fill=trains_all_layers(plan.model))
     order = itertools.islice(endless, steps)
     batches = ([examples[index] for index in indices] for indices in order)
     loaded = ((batch, [example.kept() for example in batch]) for batch in batches)
@@ -130,7 +130,7 @@ def _batches(cases: int, size: int, seed: int, *, fill: bool) -> Iterator[list[i
 
 
 def _optimizer(network: Network, plan: Plan, learning_rate: float) -> torch.optim.Optimizer:
-    if has_mobilenet(plan.model):
+    if trains_all_layers(plan.model):
         is_on_cpu = next(network.parameters()).device.type == "cpu"
         whole = [{"params": trained_parameters(network)}]
         return build_optimizer(network, whole, plan.training, learning_rate, is_fused=is_on_cpu)

@@ -22,7 +22,6 @@ from fedward_imaging.training.layers import repair_variances
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.classifier import architecture_of, case_features, has_volumes, logit_counts
 from fedward_protocol.plan import Plan
-from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors
@@ -132,7 +131,7 @@ def load_classifier(plan: Plan, weights: Path) -> TrainedClassifier:
     if plan.training.prediction_checks:
         expected[VALIDATION_PROFILE] = first_rows(regions=0)
     own = _fitting(tensors, {name: each.shape for name, each in expected.items()})
-    published = weights if is_published(tensors) else find_weights(DINOV2_SMALL)
+    published = weights if is_published(tensors) else find_weights(plan.model.network_row.required_weights)
     frozen = FrozenFeatures(plan, published, torch.device("cpu"))
     return LinearClassifier(frozen, own, is_volume=has_volumes(plan.training))
 

@@ -10,7 +10,8 @@ from collections.abc import Sequence
 import torch
 
 from fedward_imaging.classification.backbone import Backbone
-from fedward_imaging.classification.mobilenet_backbone import FEATURES, MobileNetBackbone
+from fedward_imaging.classification.encoder import PictureEncoder
+from fedward_imaging.classification.mobilenet_backbone import MobileNetBackbone
 
 _ATTENTION_WIDTH = 128
 
@@ -33,16 +34,24 @@ class SliceAttention(torch.nn.Module):
 class Layers(torch.nn.Module):
     """A classifier of 2D pictures, or of volumes if `patch` has three numbers.
 
-    `depth` is the number of transformer blocks, and `features` the length of one picture's feature vector. With
-    `mobilenet_channels`, the backbone is a MobileNetV3 for pictures with so many channels, and these two do not apply.
+    `depth` is the number of transformer blocks, and `features` the length of one picture's feature vector. They do not
+    apply if another `backbone` is given. `mobilenet_channels` is an older way to give a MobileNetV3 as the backbone.
     """
 
     def __init__(
-        self, patch: Sequence[int], depth: int, features: int, logits: int, mobilenet_channels: int | None = None
+        self,
+        patch: Sequence[int],
+        depth: int,
+        features: int,
+        logits: int,
+        mobilenet_channels: int | None = None,
+        backbone: PictureEncoder | None = None,
     ) -> None:
         super().__init__()
-        self.backbone = MobileNetBackbone(mobilenet_channels) if mobilenet_channels else Backbone(patch[:2], depth)
-        width = FEATURES if mobilenet_channels else features
+        if backbone is None and mobilenet_channels:
+            backbone = MobileNetBackbone(mobilenet_channels)
+        self.backbone = backbone or Backbone(patch[:2], depth)
+        width = backbone.width if backbone else features
         self.attention = SliceAttention(width) if len(patch) == 3 else None
         self.head = torch.nn.Linear(width, logits)
 

@@ -26,6 +26,8 @@ _IMAGENET_STD = 0.226
 class MobileNetBackbone(PictureEncoder):
     """Describes a picture by the mean of each of `FEATURES` feature maps."""
 
+    width = FEATURES
+
     def __init__(self, channels: int) -> None:
         super().__init__()
         self.encoder = Encoder(channels)

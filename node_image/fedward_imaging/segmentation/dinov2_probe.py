@@ -72,6 +72,7 @@ class DINOv2Probe(SliceNetwork):
     """
 
     encoder: Any
+    stores_encoder = False
 
     def __init__(
         self, spatial_dims: int, in_channels: int, out_channels: int, slice_axis: int = 2, guided: bool = False

@@ -5,47 +5,32 @@ from __future__ import annotations
 import difflib
 import inspect
 from collections.abc import Sequence
+from importlib import import_module
 from pathlib import Path
+from typing import Any
 
 import torch
-from monai.networks import nets
 
 from fedward.initial import OUTPUT_TENSORS
 from fedward.weights import read_weights
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.doubts.buffers import add_profiles
-from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe
-from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 from fedward_imaging.segmentation.probe_weights import find_backbone
-from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names, slice_axis
 from fedward_imaging.segmentation.transforms import mirrored_axes
 from fedward_imaging.training.layers import check_layers, freeze, repair_variances
 from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol.networks.table import network_named, network_names
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tasks import SEGMENTATION
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, read_tensors
 
-# Those that take an image (batch, channels, X, Y, Z) and return a map of logits of the same size for each region.
-NETWORKS = (
-    "AttentionUnet",
-    "BasicUNet",
-    DINOV2_PROBE,
-    "DynUNet",
-    "HighResNet",
-    MOBILENET_UNET,
-    RESNET_UNET,
-    "SegResNet",
-    "SegResNetDS",
-    "SwinUNETR",
-    "UNet",
-    "UNETR",
-    "VNet",
-)
-_OWN_NETWORKS = {DINOV2_PROBE: DINOv2Probe, MOBILENET_UNET: MobileNetUNet, RESNET_UNET: ResNetUNet}
+NETWORKS = tuple(sorted(network_names(lambda row: row.task is SEGMENTATION)))
+_CLASSES = {name: getattr(import_module(network_named(name).module), name) for name in NETWORKS}
+"""These are imported with this module, so that the trainers that a local run forks share them."""
 _FIRST_LOGIT = -3.0
 """The initial bias of each region's logit.
 
@@ -65,7 +50,7 @@ def build_network(plan: Plan) -> torch.nn.Module:
     if network.name not in NETWORKS:
         detail = f"model.network.name is {network.name!r}{_nearest(network.name, NETWORKS)}"
         raise RefusedError(Reason.NETWORK_INVALID, detail)
-    architecture = _OWN_NETWORKS.get(network.name) or getattr(nets, network.name)
+    architecture = _CLASSES[network.name]
     known = inspect.signature(architecture).parameters
     if unknown := [name for name in network.args if name not in known]:
         detail = f"model.network.args of {network.name} has {unknown[0]!r}{_nearest(unknown[0], list(known))}"
@@ -95,22 +80,21 @@ def initialise(network: torch.nn.Module, plan: Plan) -> None:
     if not isinstance(network, SliceNetwork):
         return
     assert network.head.bias is not None
-    scale = network.logit_scale if isinstance(network, MobileNetUNet) else 1
-    torch.nn.init.constant_(network.head.bias[-len(region_names(plan.data)) :], _FIRST_LOGIT / scale)
+    torch.nn.init.constant_(network.head.bias[-len(region_names(plan.data)) :], _FIRST_LOGIT / network.logit_scale)
     name = plan.model.network and plan.model.network.pretrained
     if name and plan.model.initial is None and not plan.model.is_probe:
         _load_encoder(network, find_weights(PRETRAINED[name]))
 
 
 def add_backbone(network: torch.nn.Module, model: Path | None = None) -> None:
-    """Load the frozen DINOv2 weights into a `DINOv2Probe`, because a job's weights lack them.
+    """Load the frozen encoder of a probe, because a job's weights lack it.
 
     Other networks are unchanged.
 
     Raises:
         RefusedError: NETWORK_INVALID if the backbone is neither beside the model's file nor on this machine.
     """
-    if isinstance(network, DINOv2Probe):
+    if isinstance(network, SliceNetwork) and not network.stores_encoder:
         _load_encoder(network, find_backbone(model))
 
 
@@ -162,13 +146,14 @@ def supervised_logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan
     Each head's logits keep their lower resolution. DynUNet's own forward pass would enlarge them all, which multiplies
     the memory that the loss needs.
     """
-    if not (isinstance(network, nets.DynUNet) and network.deep_supervision):
+    if not (plan.model.network_row.has_deep_supervision and network.deep_supervision):
         return [forward(network, images, plan)]
     is_flat = len(plan.training.patch) == 2
-    finest = network.output_block(network.skip_layers(images[..., 0] if is_flat else images))
-    stages = [finest, *network.heads]
+    layers: Any = network
+    finest = layers.output_block(layers.skip_layers(images[..., 0] if is_flat else images))
+    stages = [finest, *layers.heads]
     # Its layers share this list, which would keep the graph of a skipped step in memory throughout the next one.
-    network.heads[:] = [torch.empty(0)] * len(network.heads)
+    layers.heads[:] = [torch.empty(0)] * len(layers.heads)
     return [logits[..., None] if is_flat else logits for logits in stages]
 
 
@@ -200,9 +185,9 @@ def check_network(plan: Plan) -> None:
 def _try_patch(plan: Plan, patch: Sequence[int]) -> str | None:
     """Return what is wrong with a patch size; None if it works."""
     training = plan.training.model_copy(update={"patch": tuple(patch)})
-    network = build_network(plan.model_copy(update={"training": training})).to("meta")
+    network: Any = build_network(plan.model_copy(update={"training": training})).to("meta")
     wanted = (training.batch_size, len(output_names(plan)), *patch)
-    if isinstance(network, nets.DynUNet):
+    if plan.model.network_row.has_deep_supervision:
         network.deep_supervision = False  # see `supervised_logits`
     try:
         output = network(torch.empty(training.batch_size, len(plan.data.modalities), *patch, device="meta"))

@@ -30,11 +30,15 @@ class SliceNetwork(nn.Module, ABC):
         encoder: the pretrained part, whose tensors have the names of the published weights.
         first_kernel: the name of the encoder's tensor that receives the channels.
         head: the convolution whose bias is that of the logits.
+        logit_scale: the fixed factor by which the network multiplies its logits.
+        stores_encoder: whether `state_dict` has the encoder's tensors.
     """
 
     encoder: nn.Module
     first_kernel: str
     head: nn.Conv2d
+    logit_scale = 1.0
+    stores_encoder = True
 
     def __init__(self, spatial_dims: int, slice_axis: int, mirror_axis: int | None) -> None:
         super().__init__()

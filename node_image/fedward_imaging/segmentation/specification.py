@@ -7,8 +7,8 @@ from typing import Any
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.regions import region_names
 from fedward_protocol import probe
+from fedward_protocol.networks.table import network_names
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.plan.model import SLICE_NETWORKS
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -33,11 +33,8 @@ def slice_axis(plan: Plan) -> int | None:
 
 
 def has_slice_network(plan: Plan) -> bool:
-    """Return whether the job uses one of Fedward's 2D networks, which segment a volume slice by slice.
-
-    These are the ResNet U-Net, the MobileNet U-Net and the DINOv2 probe, whose encoders can be pretrained.
-    """
-    return (plan.model.network or Network()).name in SLICE_NETWORKS
+    """Return whether the job uses one of Fedward's 2D networks, which segment a volume slice by slice."""
+    return plan.model.network_row.slices is not None
 
 
 def slice_plane(plan: Plan) -> list[int]:
@@ -49,7 +46,7 @@ def slice_plane(plan: Plan) -> list[int]:
 def network_arguments(plan: Plan) -> dict[str, Any]:
     """Return the keyword arguments with which the job's network is constructed.
 
-    The numbers of dimensions and channels, and UNETR's image size, follow from the job's data and patch. The job's
+    The numbers of dimensions and channels, and any image size, follow from the job's data and patch. The job's
     `model.network.args` adds to these or overrides them.
     """
     network = plan.model.network or Network()
@@ -58,7 +55,7 @@ def network_arguments(plan: Plan) -> dict[str, Any]:
         "in_channels": len(wanted_channels(plan.data)),
         "out_channels": len(output_names(plan)),
     }
-    if network.name == "UNETR":
+    if network.row.takes_image_size:
         implied["img_size"] = list(plan.training.patch)
     return implied | network.args
 
@@ -103,9 +100,10 @@ def check_settings(plan: Plan) -> None:
         detail = f"training.largestComponent must name regions once each, out of {', '.join(region_names(plan.data))}"
     elif single and training.differential_privacy:
         detail = "ε does not cover the sites' votes on training.largestComponent; remove it"
-    elif network.pretrained and not has_slice_network(plan):
-        detail = f"model.network.pretrained fits only {' and '.join(SLICE_NETWORKS)}; for others use model.initial"
-    elif network.pretrained and network.pretrained != (fitting := SLICE_NETWORKS[network.name].name):
+    elif network.pretrained and not (network.row.slices and network.row.weights):
+        pretrained = network_names(lambda row: row.slices and row.weights)
+        detail = f"model.network.pretrained fits only {' and '.join(pretrained)}; for others use model.initial"
+    elif network.pretrained and network.pretrained != (fitting := network.row.required_weights.name):
         detail = f"{network.pretrained} does not fit a {network.name}; set model.network.pretrained to {fitting}"
     else:
         return

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Any, Protocol
 
 import torch
-from monai.networks.nets import DynUNet
 
 import fedward
 from fedward_imaging.datasets.regions import region_names
@@ -20,7 +19,6 @@ from fedward_imaging.segmentation.augmentation import Crop
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.loading import load_batches, worker_count
 from fedward_imaging.segmentation.losses import supervised_loss
-from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 from fedward_imaging.segmentation.networks import supervised_logits
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import has_slice_network, volume_patch
@@ -28,7 +26,6 @@ from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer
 from fedward_protocol.plan import Plan, generator, seed_of
-from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
 
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
@@ -37,13 +34,6 @@ _SMALL_NETWORK = 2_500_000
 
 This keeps the writing at about 3 MB a second.
 """
-_ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
-"""The share of all rounds in which batch normalisation uses each site's own statistics, by network.
-
-With fixed statistics, a MobileNet is stable only once the learning rate has fallen.
-"""
-_DECODER_RATE = 2
-"""The factor on the learning rate for the new decoder of a MobileNetUNet with a pretrained encoder."""
 
 
 class PrivateGradients(Protocol):
@@ -90,7 +80,7 @@ def train(
     """
     precision = precision or Precision.of(network, plan.training)
     try:
-        with _fastest_layout(network):
+        with _fastest_layout(network, plan):
             _train(network, cases, plan, task, checkpoint, private, precision)
     finally:
         checkpoint.wait()
@@ -113,13 +103,13 @@ def try_step(network: torch.nn.Module, plan: Plan) -> None:
 
 
 @contextmanager
-def _fastest_layout(network: torch.nn.Module) -> Iterator[None]:
+def _fastest_layout(network: torch.nn.Module, plan: Plan) -> Iterator[None]:
     """Store kernels with their channels last on a CPU, which saves a fifth of a step, and restore them afterwards.
 
-    Only for DynUNet: some other networks take views of their feature maps, which that layout does not allow.
+    This applies only to the networks that gain from it.
     """
     layouts = {4: torch.channels_last, 5: torch.channels_last_3d}
-    applies = isinstance(network, DynUNet) and next(network.parameters()).device.type == "cpu"
+    applies = plan.model.network_row.gains_from_channels_last and next(network.parameters()).device.type == "cpu"
     kernels = [each for each in network.parameters() if applies and each.ndim in layouts]
     for kernel in kernels:
         kernel.data = kernel.data.clone(memory_format=layouts[kernel.ndim])
@@ -202,7 +192,8 @@ def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:
     network = plan.model.network
     if network is None or network.pretrained is None or plan.model.is_local("encoder.bn1.running_mean"):
         return False
-    return task.round - 1 >= _ROUNDS_WITH_OWN_STATISTICS[network.name] * task.rounds
+    slices = network.row.slices
+    return slices is not None and task.round - 1 >= slices.rounds_with_own_statistics * task.rounds
 
 
 def _optimizer(network: torch.nn.Module, plan: Plan, learning_rate: float) -> torch.optim.Optimizer:
@@ -210,11 +201,13 @@ def _optimizer(network: torch.nn.Module, plan: Plan, learning_rate: float) -> to
     is_fused = isinstance(network, SliceNetwork) and next(network.parameters()).device.type == "cpu"
     groups: list[dict[str, Any]] = [{"params": trained_parameters(network)}]
     has_new_decoder = plan.model.initial is None and plan.model.network and plan.model.network.pretrained
-    if isinstance(network, MobileNetUNet) and has_new_decoder:
+    slices = plan.model.network_row.slices
+    decoder_rate = slices.decoder_rate if slices and has_new_decoder else 1
+    if isinstance(network, SliceNetwork) and decoder_rate != 1:
         encoder = set(network.encoder.parameters())
         decoder = [each for each in trained_parameters(network) if each not in encoder]
         groups = [
             {"params": trained_parameters(network.encoder)},
-            {"params": decoder, "lr": _DECODER_RATE * learning_rate},
+            {"params": decoder, "lr": decoder_rate * learning_rate},
         ]
     return build_optimizer(network, groups, plan.training, learning_rate, is_fused=is_fused)

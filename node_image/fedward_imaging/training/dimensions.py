@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import Literal
 
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.reasons import Reason, RefusedError
 
 Kind = Literal["2D image", "volume"]
@@ -26,7 +25,7 @@ def needs_volumes(plan: Plan) -> bool:
     network = plan.model.network or Network()
     if network.slice_axis(len(patch)) is not None:
         return True
-    return len(patch) == 3 and (patch[2] > 1 or network.name == DINOV2)
+    return len(patch) == 3 and (patch[2] > 1 or network.row.has_frozen_blocks)
 
 
 def unsuitable_kind(shape: Sequence[int], plan: Plan) -> Kind | None:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import torch
 
+from fedward_protocol.networks.table import DEFAULT_NETWORK
 from fedward_protocol.plan import Model
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -67,8 +68,8 @@ def check_layers(network: torch.nn.Module, model: Model | None = None) -> None:
     """
     for name, layer in _learning_statistics(network, model or Model()):
         detail = f"training.differentialPrivacy does not work with {type(layer).__name__} ({name}), which stores "
-        detail += "means over patients; set instance or group normalisation in model.network.args, use SegResNet, "
-        detail += "or leave the layer out of model.trainable"
+        detail += "means over patients; set instance or group normalisation in model.network.args, "
+        detail += f"use {DEFAULT_NETWORK.name}, or leave the layer out of model.trainable"
         raise RefusedError(Reason.NETWORK_INVALID, detail)
 
 

@@ -19,16 +19,16 @@ from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.classifier import (
     COLOURS,
     FIRST_STEP,
-    MOBILENET_FOR_VOLUMES,
-    MOBILENET_WITH_PRIVACY,
     ONLY_PICTURES,
     Architecture,
     case_features,
+    refusal_of_privacy,
+    refusal_of_volumes,
 )
 from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.networks.row import WholeBackbone
+from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
 from fedward_protocol.plan import Data, DifferentialPrivacy, Training
-from fedward_protocol.plan.model import DINOV2, MOBILENET
-from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tasks import CLASSIFICATION
 
@@ -64,12 +64,9 @@ _MEGABYTES_PER_PICTURE = 12
 """The memory that one picture takes in each block that trains, in single precision."""
 _AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
 
-_MOBILENET_SIDES = {"quick": 128, "full": _SIDE}
-_MOBILENET_ROUNDS = {"quick": 15, "full": 30}
-_MOBILENET_RATE = 2e-3
-_FEWEST_MOBILENET_STEPS = 5
-_MOBILENET_MEGABYTES = 60
-"""The memory that a picture of 224 × 224 pixels takes in training, in single precision."""
+_WHOLE_BACKBONE_SIDES = {"quick": 128, "full": _SIDE}
+_WHOLE_BACKBONE_ROUNDS = {"quick": 15, "full": 30}
+_FEWEST_WHOLE_BACKBONE_STEPS = 5
 
 
 def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib: float) -> None:
@@ -81,29 +78,32 @@ def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib:
     choose_classes(draft, pool)
     channels = _choose_channels(draft, pool)
     samples = draft.training_samples(pool.sites.values())
-    if draft.get("model.network.name") == MOBILENET:
-        _configure_mobilenet(draft, pool, samples, memory_gib)
+    if backbone := draft.network.whole_backbone:
+        _configure_whole_backbone(draft, backbone, pool, samples, memory_gib)
     else:
-        _configure_dinov2(draft, pool, samples, channels, memory_gib)
+        _configure_frozen_blocks(draft, pool, samples, channels, memory_gib)
 
 
-def _configure_mobilenet(draft: Draft, pool: CombinedStatistics, samples: list[int], memory_gib: float) -> None:
+def _configure_whole_backbone(
+    draft: Draft, backbone: WholeBackbone, pool: CombinedStatistics, samples: list[int], memory_gib: float
+) -> None:
     if draft.is_private:
-        raise ConfigurationError(MOBILENET_WITH_PRIVACY)
+        raise ConfigurationError(refusal_of_privacy(draft.network.name))
     if pool.dimensions == 3:
-        raise ConfigurationError(MOBILENET_FOR_VOLUMES)
-    draft.choose("model.network.pretrained", MOBILENET_V3.name, MOBILENET_V3.credit())
-    side = _MOBILENET_SIDES[draft.effort]
+        raise ConfigurationError(refusal_of_volumes(draft.network.name))
+    weights = draft.network.required_weights
+    draft.choose("model.network.pretrained", weights.name, weights.credit())
+    side = _WHOLE_BACKBONE_SIDES[draft.effort]
     patch = draft.choose("training.patch", [side, side], f"each picture is resized, for the effort {draft.effort}")
     pictures = patch[0] * patch[-1] / _SIDE**2
-    size = _choose_batch_size(draft, pictures * _MOBILENET_MEGABYTES, memory_gib)
-    steps = _choose_round_length(draft, samples, size, _FEWEST_MOBILENET_STEPS)
+    size = _choose_batch_size(draft, pictures * backbone.megabytes_per_picture, memory_gib)
+    steps = _choose_round_length(draft, samples, size, _FEWEST_WHOLE_BACKBONE_STEPS)
     reason = "enough for a pretrained network, and for momentum at the server to settle"
-    rounds = draft.choose("rounds.count", _MOBILENET_ROUNDS[draft.effort], reason)
+    rounds = draft.choose("rounds.count", _WHOLE_BACKBONE_ROUNDS[draft.effort], reason)
 
     if not draft.has_noise:
         draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
-    rate = _MOBILENET_RATE / 5 if draft.get("model.initial") else _MOBILENET_RATE
+    rate = backbone.learning_rate / 5 if draft.get("model.initial") else backbone.learning_rate
     _choose_optimizer(draft, rate, decay=0.01)
     if momentum := server_momentum(draft, samples, steps, rounds):
         draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, MOMENTUM_REASON)
@@ -114,7 +114,7 @@ def _configure_mobilenet(draft: Draft, pool: CombinedStatistics, samples: list[i
     _choose_deadline(draft, pool, pictures)
 
 
-def _configure_dinov2(
+def _configure_frozen_blocks(
     draft: Draft, pool: CombinedStatistics, samples: list[int], channels: int, memory_gib: float
 ) -> None:
     architecture = _choose_network(draft, pool)
@@ -166,8 +166,10 @@ def _normalization(name: str, pool: CombinedStatistics) -> tuple[dict[str, Any],
 
 
 def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
-    draft.choose("model.network.name", DINOV2, "its features suit many kinds of images without further training")
-    draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
+    reason = "its features suit many kinds of images without further training"
+    draft.choose("model.network.name", DEFAULT_CLASSIFIER.name, reason)
+    weights = DEFAULT_CLASSIFIER.required_weights
+    draft.choose("model.network.pretrained", weights.name, weights.credit())
     if draft.is_private:
         blocks, reason = 0, "noise on millions of parameters would erase the pretraining, so only a linear head trains"
     elif draft.is_quick or draft.get("training.penalties"):

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.segmentation.networks import choose_network, dynunet, required_patch, topology_for
+from fedward_autoconfig.segmentation.networks import choose_network, fitted_topology, required_patch, topology_for
 from fedward_autoconfig.segmentation.topology import Size
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
 
@@ -89,7 +89,7 @@ def choose_geometry(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     available = pool.cases * math.prod(shape) / math.prod(patch)
     batch_size, reason = _batch_size(draft, pool, fitting, available)
     batch_size = draft.choose("training.batchSize", batch_size, reason)
-    parameters = topology.parameters(channels) if draft.get("model.network.name") == "DynUNet" else None
+    parameters = topology.parameters(channels) if draft.network.fits_stages else None
     return Geometry(shape, patch, batch_size, outputs, topology.work(patch, channels, outputs), parameters)
 
 
@@ -170,7 +170,7 @@ def _largest_patch(
             continue
         fitting = patch
         # A heavier network of the user's gets fewer steps, not a patch that is too small to learn from.
-        work = dynunet(draft, {}, patch, spacing, exact=False).work(patch, channels, outputs)
+        work = fitted_topology(draft, {}, patch, spacing, exact=False).work(patch, channels, outputs)
         if not draft.is_quick or work <= _QUICK_CROP_WORK[pool.dimensions]:
             break
     if fitting is None:

@@ -9,29 +9,15 @@ from typing import Any
 from fedward_autoconfig.segmentation.topology import Size, Topology, plan_kernels, plan_strides
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
+from fedward_protocol.networks.row import BuiltInNetwork, Stages
+from fedward_protocol.networks.table import DEFAULT_FITTED_NETWORK, network_names
 from fedward_protocol.plan import Network
 from fedward_protocol.plan.deep_supervision import HEADS, MOST_STAGES
-from fedward_protocol.plan.model import SLICE_NETWORKS
 
 FULL_FILTERS = 32
 """The number of filters in a DynUNet's first stage at full effort."""
 _FEWEST_STAGES = 3
 """The fewest stages that MONAI's DynUNet accepts."""
-_OVERHEADS = {
-    "AttentionUnet": 1.5,
-    "BasicUNet": 1.0,
-    "HighResNet": 10.0,
-    "SegResNet": 2.5,
-    "SegResNetDS": 1.5,
-    "SwinUNETR": 4.0,
-    "UNet": 1.0,
-    "UNETR": 4.0,
-    "VNet": 3.0,
-}
-"""Rough cost of MONAI's other networks against a DynUNet with the same filters.
-
-CUDA's autocast runs the group normalisation and the upsampling of a SegResNet in single precision.
-"""
 
 
 def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: bool = True) -> Topology:
@@ -42,24 +28,27 @@ def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: 
     Raises:
         ConfigurationError: the given network is unknown, or its arguments are malformed.
     """
-    name = _name(draft)
+    network = _network(draft)
     args = draft.get("model.network.args") or {}
     if args.get("spatial_dims", len(patch)) != len(patch):
         raise ConfigurationError(f"the data are {len(patch)}D; remove model.network.args.spatial_dims")
-    if name == "DynUNet":
-        return dynunet(draft, args, patch, spacing, exact=exact)
-    if name not in _OVERHEADS:
-        known = ", ".join(["DynUNet", *SLICE_NETWORKS, *_OVERHEADS])
-        raise ConfigurationError(f"model.network.name is {name!r}; use {known}")
-    filters = _filters(name, args)
+    if network.fits_stages:
+        return fitted_topology(draft, args, patch, spacing, exact=exact)
+    stages = network.stages
+    if stages is None:
+        known = ", ".join(network_names(lambda row: not row.task.has_targets))
+        raise ConfigurationError(f"model.network.name is {network.name!r}; use {known}")
+    filters = _filters(stages, args)
     halvings = [(2,) * len(patch)] * (len(filters) - 1)
-    if name in ("UNet", "AttentionUnet"):
-        halvings = _sizes(args, "strides", len(patch))[: len(halvings)]
+    if stages.strides_in:
+        halvings = _sizes(args, stages.strides_in, len(patch))[: len(halvings)]
     strides = [(1,) * len(patch), *halvings]
-    return Topology(strides, [(3,) * len(patch)] * len(strides), filters[: len(strides)], _OVERHEADS[name])
+    return Topology(strides, [(3,) * len(patch)] * len(strides), filters[: len(strides)], stages.overhead)
 
 
-def dynunet(draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequence[float], *, exact: bool) -> Topology:
+def fitted_topology(
+    draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequence[float], *, exact: bool
+) -> Topology:
     """Return the strides, kernel sizes and numbers of filters of a DynUNet's stages.
 
     Those that the network's arguments `args` do not give are derived from the patch size and the spacing.
@@ -86,7 +75,7 @@ def dynunet(draft: Draft, args: Mapping[str, Any], patch: Size, spacing: Sequenc
     return Topology(strides, kernels, filters, overhead=1.4 if args.get("res_block") else 1.0)
 
 
-def stated_dynunet(args: Mapping[str, Any], dimensions: int) -> Topology:
+def stated_topology(args: Mapping[str, Any], dimensions: int) -> Topology:
     """Return the stages of a DynUNet whose `args` state all of them, as those of an automatic plan do.
 
     Raises:
@@ -112,7 +101,8 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
     If the user has chosen a DynUNet, only its missing arguments are filled in. Any other network is left as it is.
     """
     topology = topology_for(draft, patch, spacing)
-    if _name(draft) != "DynUNet":
+    network = _network(draft)
+    if not network.fits_stages:
         return topology
     deepest = [length / multiple for length, multiple in zip(patch, topology.multiples, strict=True)]
     if not all(length.is_integer() for length in deepest) or math.prod(deepest) < 2:
@@ -136,11 +126,11 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
         "strides": topology.strides,
         "upsample_kernel_size": topology.strides[1:],
     }
-    if heads := _further_heads(draft, len(topology.strides)):
+    if network.has_deep_supervision and (heads := _further_heads(draft, len(topology.strides))):
         args |= {"deep_supervision": True, "deep_supr_num": heads}
         reason += "; the decoder's lower stages have losses of their own"
     # Instance normalisation is DynUNet's default.
-    draft.choose("model.network", {"name": "DynUNet", "args": args}, reason)
+    draft.choose("model.network", {"name": network.name, "args": args}, reason)
     for name, value in args.items():
         draft.choose(f"model.network.args.{name}", value, reason)
     return topology
@@ -170,9 +160,9 @@ def _tensor_patterns(draft: Draft) -> list[str]:
     return [*(draft.get("model.local") or ()), *(draft.get("model.trainable") or ()), *excluded]
 
 
-def _name(draft: Draft) -> str:
+def _network(draft: Draft) -> BuiltInNetwork:
     network = draft.get("model.network")
-    return "DynUNet" if network is None else Network.model_validate(network).name
+    return DEFAULT_FITTED_NETWORK if network is None else Network.model_validate(network).row
 
 
 def _width(draft: Draft, dimensions: int) -> tuple[int, int]:
@@ -184,30 +174,20 @@ def _width(draft: Draft, dimensions: int) -> tuple[int, int]:
     return FULL_FILTERS, 320 if dimensions == 3 else 512
 
 
-def _filters(name: str, args: Mapping[str, Any]) -> list[int]:
-    """Return the filters at each resolution of one of MONAI's networks, with MONAI's defaults."""
-
-    def doubling(argument: str, default: int, stages: int) -> list[int]:
-        first = _number(args.get(argument, default), argument)
-        return [first * 2**stage for stage in range(stages)]
-
-    match name:
-        case "UNet" | "AttentionUnet":
-            return _numbers(args, "channels")
-        case "BasicUNet":
-            return _numbers(args, "features")[:5] if "features" in args else [32, 32, 64, 128, 256]
-        case "SegResNet" | "SegResNetDS":
-            stages = len(_entries(args, "blocks_down")) if "blocks_down" in args else 4
-            return doubling("init_filters", 8 if name == "SegResNet" else 32, stages)
-        case "SwinUNETR":
-            filters = doubling("feature_size", 24, 5)
-            return [filters[0], *filters]
-        case "UNETR":
-            return doubling("feature_size", 16, 5)
-        case "VNet":
-            return [16, 32, 64, 128, 256]
-        case _:
-            return [48]  # HighResNet stays at full resolution
+def _filters(stages: Stages, args: Mapping[str, Any]) -> list[int]:
+    """Return the filters at each resolution of a network with these arguments."""
+    filters = list(stages.filters)
+    if stages.listed_in and not filters:
+        return _numbers(args, stages.listed_in)
+    if stages.listed_in and stages.listed_in in args:
+        return _numbers(args, stages.listed_in)[: len(filters)]
+    if stages.counted_by and stages.counted_by in args:
+        count = len(_entries(args, stages.counted_by))
+        filters = [filters[0] * 2**stage for stage in range(count)]
+    if stages.scaled_by and stages.scaled_by in args:
+        first = _number(args[stages.scaled_by], stages.scaled_by)
+        filters = [first * each // filters[0] for each in filters]
+    return filters
 
 
 def _entries(args: Mapping[str, Any], name: str) -> list[Any]:

@@ -17,9 +17,8 @@ from fedward_autoconfig.training.private_sums import choose_secure_sum, noise_of
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.advice import Advice
 from fedward_protocol.dinov2_sizes import COLOURS
+from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.model import DINOV2_PROBE
-from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.privacy.utility import MOST_NOISE
 from fedward_protocol.probe import FIELDS_OF_STEPS
 from fedward_protocol.tasks import SEGMENTATION
@@ -59,7 +58,7 @@ def uses_probe(draft: Draft, pool: CombinedStatistics) -> bool:
     """
     if draft.get("model.network") is not None:
         return draft.has_probe
-    if not (draft.has_pretrained and draft.can_use(Capability.PROBE)):
+    if not (draft.has_pretrained and draft.can_use(DEFAULT_PROBE)):
         return False
     if any(draft.get(field) for field in _FIELDS_OF_OTHER_NETWORKS):
         return False
@@ -86,8 +85,9 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     The job's channels and regions must already be chosen.
     """
     reason = "every trained parameter receives noise, so only a linear head on frozen features trains and travels"
-    draft.choose("model.network.name", DINOV2_PROBE, reason)
-    draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
+    draft.choose("model.network.name", DEFAULT_PROBE.name, reason)
+    weights = draft.network.required_weights
+    draft.choose("model.network.pretrained", weights.name, weights.credit())
     if draft.can_use(Capability.GUIDED_OUTLINES) and draft.get("model.initial") is None:
         draft.choose("model.network.args.guided", True, "smoothing within the scan's edges sharpens the outlines")
     draft.keep("training.batchSize")

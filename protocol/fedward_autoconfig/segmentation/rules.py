@@ -28,12 +28,12 @@ from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.prediction_checks import choose_prediction_checks
 from fedward_protocol import probe
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.networks.table import DEFAULT_PROBE, network_names
 from fedward_protocol.plan import Plan, metric_name, needed_metrics
 from fedward_protocol.plan.deep_supervision import HEADS, TIED_HEAD, overlooked_heads
-from fedward_protocol.plan.model import CLASSIFIERS, DINOV2, DINOV2_PROBE
-from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
 from fedward_protocol.scores.region_metrics import MEASURES, metric_names
+from fedward_protocol.tasks import SEGMENTATION
 
 
 def configure_segmentation(draft: Draft, pool: CombinedStatistics, memory_gib: float) -> None:
@@ -62,13 +62,11 @@ def configure_segmentation(draft: Draft, pool: CombinedStatistics, memory_gib: f
 def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
     """Yield the path of each invalid or contradictory field of a segmentation job, with cause and remedy."""
     network = job.model.network
-    if network and network.name in CLASSIFIERS:
+    if network and network.row.task is not SEGMENTATION:
         yield "model.network.name", f"{network.name} classifies; name the column to predict in data.targets"
-    elif network and network.pretrained == DINOV2_SMALL.name and not job.model.is_probe:
-        yield (
-            "model.network.pretrained",
-            f"{DINOV2_SMALL.name} fits only {DINOV2} and {DINOV2_PROBE}, not {network.name}",
-        )
+    elif network and DEFAULT_PROBE.fits(network.pretrained) and not network.row.fits(network.pretrained):
+        fitting = " and ".join(sorted(network_names(lambda row: row.fits(network.pretrained))))
+        yield "model.network.pretrained", f"{network.pretrained} fits only {fitting}, not {network.name}"
     if job.rounds and overlooked_heads(job.model, job.model.local):
         remedy = f"add {HEADS}.* and *.{TIED_HEAD}.*"
         yield "model.local", f"keeps the output layer, but those of deep supervision would leave the site; {remedy}"

@@ -16,18 +16,13 @@ from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.momentum import MOMENTUM_REASON, MOMENTUM_ROUNDS, server_momentum
 from fedward_autoconfig.training.score_noise import choose_score_noise
+from fedward_protocol.networks.row import Tuning
 from fedward_protocol.plan import Percentile
-from fedward_protocol.plan.model import MOBILENET_UNET
-from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tasks import SEGMENTATION
 from fedward_protocol.window_sizes import FITTED_OVERLAP, OVERLAP, fitted_size, window_count
 
 _QUICK_WORK = 4.2e12
 """The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
-_MOBILENET_WORK = 1.6e12
-"""The compute budget of a quick job with a MobileNetUNet, whose steps are cheaper, in multiply-adds."""
-_MUON_WORK = 1e12
-"""The compute budget of a quick job with a pretrained MobileNetUNet and Muon, which needs fewer steps."""
 _MUON_ROUND_STEPS = 12
 """The fewest steps that the largest site takes in a round if the optimiser is Muon."""
 _SHORTEST_ROUND = 5
@@ -72,7 +67,7 @@ class _Recipe:
         longest_round: Most steps of all sites in a round, so that enough rounds are left for momentum at the server.
         prefers_epochs: Whether each site works in proportion to its cases, if a round is long enough for that.
         work: The factor on the number of steps that a quick training can afford.
-        encoder_rate: The learning rate of a pretrained MobileNet.
+        encoder_factor: The factor on the learning rate of a pretrained network with a `Tuning`.
     """
 
     learning_rate: float
@@ -84,7 +79,7 @@ class _Recipe:
     longest_round: float = math.inf
     prefers_epochs: bool = False
     work: float = 1.0
-    encoder_rate: float = 2e-3
+    encoder_factor: float = 1.0
 
 
 _RECIPES = {
@@ -117,7 +112,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
         recipe = replace(recipe, round_steps=_MUON_ROUND_STEPS, longest_round=longest)
         if _has_many_sites(draft, samples):
             _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
-            recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_rate=2 * recipe.encoder_rate)
+            recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_factor=2)
 
     total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples))
     choose_encoding(draft, geometry)
@@ -129,8 +124,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 
     _choose_optimizer(draft, recipe)
-    # A MobileNet was slower in bfloat16.
-    if draft.is_quick and draft.get("training.amp") is not False and draft.get("model.network.name") != MOBILENET_UNET:
+    if draft.is_quick and draft.get("training.amp") is not False and draft.network.gains_from_bfloat16:
         draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
     if _has_sparse_vector(draft):
         sparse_vector.choose_sparse_vector(draft, samples, rounds)
@@ -165,8 +159,8 @@ def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
 
 
 def _has_sparse_vector(draft: Draft) -> bool:
-    has_mobilenet = _starts_from_mobilenet(draft) or sparse_vector.continues_mobilenet(draft)
-    return has_mobilenet and sparse_vector.suits_sparse_vector(draft)
+    is_tuned = _pretrained_tuning(draft) is not None or sparse_vector.continues_tuned_network(draft)
+    return is_tuned and sparse_vector.suits_sparse_vector(draft)
 
 
 def _choose_logit_scale(draft: Draft, scale: int) -> None:
@@ -196,8 +190,8 @@ def _affordable_steps(draft: Draft, geometry: Geometry) -> float:
 
 
 def _quick_work(draft: Draft, geometry: Geometry) -> float:
-    if draft.get("model.network.name") == MOBILENET_UNET:
-        return _MUON_WORK if _uses_muon(draft) else _MOBILENET_WORK
+    if tuning := draft.network.tuning:
+        return tuning.muon_work if _uses_muon(draft) else tuning.other_work
     sees_whole_scans = len(geometry.patch) == 3 and not draft.has_slice_network and not geometry.shows_a_part
     return _WHOLE_SCAN_WORK if sees_whole_scans and not draft.has_noise else _QUICK_WORK
 
@@ -235,13 +229,13 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
     name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
     if name == "SGD":
         draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
-    elif draft.get("model.network.name") in ("SwinUNETR", "UNETR"):
+    elif draft.network.is_transformer:
         draft.choose("training.optimizer.lr", 2e-4, "transformers need small steps")
     elif draft.get("model.network.args.linear"):
         draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
-    elif _starts_from_mobilenet(draft):
+    elif tuning := _pretrained_tuning(draft):
         reason = "larger steps erase what the encoder has learnt; the decoder gets twice this rate"
-        draft.choose("training.optimizer.lr", recipe.encoder_rate, reason)
+        draft.choose("training.optimizer.lr", recipe.encoder_factor * tuning.encoder_rate, reason)
     elif only_refines(draft) or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
     elif (narrowing := _narrowing(draft)) > 1:
@@ -258,18 +252,20 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
     draft.choose("training.optimizer.schedule", recipe.decay, reason)
 
 
-def _starts_from_mobilenet(draft: Draft) -> bool:
-    return not only_refines(draft) and draft.get("model.network.pretrained") == MOBILENET_V3.name
+def _pretrained_tuning(draft: Draft) -> Tuning | None:
+    """Return the network's measured settings, if it has some and the job starts from its pretrained weights."""
+    is_pretrained = not only_refines(draft) and draft.network.fits(draft.get("model.network.pretrained"))
+    return draft.network.tuning if is_pretrained else None
 
 
 def _uses_muon(draft: Draft) -> bool:
     """Return whether the job trains with the optimiser Muon.
 
-    That is so if it names no other optimiser, and either starts from a pretrained MobileNetUNet without noise in its
+    That is so if it names no other optimiser, and either starts from a tuned, pretrained network without noise in its
     updates, or has the settings for the sparse-vector filter `svt`.
     """
     is_open = draft.get("training.optimizer.name") in (None, "Muon")
-    return is_open and (_has_sparse_vector(draft) or (_starts_from_mobilenet(draft) and not draft.has_noise))
+    return is_open and (_has_sparse_vector(draft) or (_pretrained_tuning(draft) is not None and not draft.has_noise))
 
 
 def _narrowing(draft: Draft) -> float:
@@ -278,7 +274,7 @@ def _narrowing(draft: Draft) -> float:
     The factor is 1 for another network, a quick job, or a job with privacy noise. See Yang et al. (2021) on how
     training settings scale with a network's width.
     """
-    if draft.is_quick or draft.has_noise or draft.get("model.network.name") != "DynUNet":
+    if draft.is_quick or draft.has_noise or not draft.network.fits_stages:
         return 1
     filters: list[int] = draft.get("model.network.args.filters") or [FULL_FILTERS]
     return FULL_FILTERS / filters[0]
@@ -289,7 +285,7 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     # Momentum moves the weights away from the running statistics of batch normalisation, which are only averaged.
     # That was measured to be harmless for the slice networks alone.
     norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
-    has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm
+    has_instance_norm = draft.network.has_instance_norm and "instance" in norm
     is_suitable = has_instance_norm or draft.has_slice_network
     if is_suitable and (momentum := server_momentum(draft, samples, steps, rounds)):
         reason = MOMENTUM_REASON

@@ -21,8 +21,9 @@ from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.training.methods import keeps_batch_norms
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.networks.row import BuiltInNetwork
+from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, FALLBACK_SLICE_NETWORK, network_named
 from fedward_protocol.plan.base import LONGEST_SIDE
-from fedward_protocol.plan.model import DINOV2_PROBE, MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
 
 _THICK_SLICES = 2
 """Slices count as thick if they lie at least this many times as far apart as the pixels within a slice.
@@ -72,9 +73,8 @@ _SHRINKING = 1.2
 _BATCH_SIZE = 8
 _PRIVATE_BATCH_SIZE = 16
 _FEATURES_PER_PIXEL = 210
-_WORK_PER_PIXEL = {RESNET_UNET: 12_600, MOBILENET_UNET: 4_400, DINOV2_PROBE: 0}
 _WORK_PER_OUTPUT = 150
-"""The cost of each output for each pixel, on top of `_WORK_PER_PIXEL`.
+"""The cost of each output for each pixel, on top of the network's `work_per_pixel`.
 
 Both costs are in the unit of `Topology.work`, and follow the CPU time of a step rather than its arithmetic.
 """
@@ -158,7 +158,8 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
     trains_only_a_head = _trains_only_a_head(draft, pool)
-    name = _choose_network(draft, pool, across, is_linear=trains_only_a_head)
+    slices = _choose_network(draft, pool, across, is_linear=trains_only_a_head).slices
+    assert slices is not None
     if trains_only_a_head:
         _choose_private_head(draft)
 
@@ -184,7 +185,7 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
         raise ConfigurationError("no crop fits the memory; raise model.auto.memory, or set a smaller training.patch")
     reason = "batch normalisation needs several crops" if fitting >= _BATCH_SIZE else "as many as fit the memory"
     batch_size = draft.choose("training.batchSize", min(_BATCH_SIZE, fitting), reason)
-    return Geometry(shape, patch, batch_size, outputs, pixels * (_WORK_PER_PIXEL[name] + _WORK_PER_OUTPUT * outputs))
+    return Geometry(shape, patch, batch_size, outputs, pixels * (slices.work_per_pixel + _WORK_PER_OUTPUT * outputs))
 
 
 def choose_mirrored_prediction(draft: Draft) -> None:
@@ -225,7 +226,7 @@ def _plane(pool: CombinedStatistics, across: int | None) -> list[int]:
     return [axis for axis in range(pool.dimensions) if axis != across]
 
 
-def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None, *, is_linear: bool) -> str:
+def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None, *, is_linear: bool) -> BuiltInNetwork:
     is_given = draft.get("model.network") is not None
     reason = "a 2D U-Net on a pretrained encoder learns most from the few pictures of a study"
     if across is not None and _is_thick(pool, across):
@@ -233,21 +234,22 @@ def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None, 
         reason = f"slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
     elif across is not None:
         reason = "an affordable 3D crop would show too little of a scan, so a 2D network segments one slice at a time"
-    # A MobileNetUNet has no linear head, and was not measured from random weights.
-    needs_resnet = is_linear or draft.starts_from_resnet or not draft.has_pretrained
-    if not needs_resnet and (obstacle := draft.capabilities.obstacle_to(Capability.MOBILENET)):
-        needs_resnet = True
-        reason += f"; no {MOBILENET_UNET} is considered, because {obstacle.cause}"
-    name = draft.choose("model.network.name", RESNET_UNET if needs_resnet else MOBILENET_UNET, reason)
+    # The default has no linear head, and was not measured from random weights.
+    needs_fallback = is_linear or draft.starts_from_resnet or not draft.has_pretrained
+    if not needs_fallback and (obstacle := draft.capabilities.obstacle_to(DEFAULT_SLICE_NETWORK)):
+        needs_fallback = True
+        reason += f"; no {DEFAULT_SLICE_NETWORK.name} is considered, because {obstacle.cause}"
+    proposed = FALLBACK_SLICE_NETWORK if needs_fallback else DEFAULT_SLICE_NETWORK
+    network = network_named(draft.choose("model.network.name", proposed.name, reason))
     if across is not None:
         draft.choose(
             "model.network.args.slice_axis", across, "the axis with a clearly larger spacing, or else foot-head"
         )
     if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
-        weights = SLICE_NETWORKS[name]
+        weights = network.required_weights
         reason = f"pretraining helps when cases are few, so the encoder starts from {weights.credit()}"
         draft.choose("model.network.pretrained", weights.name, reason)
-    return name
+    return network
 
 
 def _choose_private_head(draft: Draft) -> None:

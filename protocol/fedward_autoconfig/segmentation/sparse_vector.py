@@ -14,9 +14,9 @@ from typing import Any
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.advice import Advice
+from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, network_names
 from fedward_protocol.plan import FedAvg, FedAvgM, Plan, SparseVector
 from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
-from fedward_protocol.plan.model import MOBILENET_UNET
 
 ROUNDS = 60
 """The number of rounds. Each has noise of its own, so many short rounds average it out better than a few long ones."""
@@ -31,26 +31,26 @@ With this value, the noise that each weight collects over a whole job is about 0
 """
 _LONGEST_STEP = 0.05
 """The most that the server's rate × clip may be, however little noise is left in the mean of many sites."""
-_NEEDED = (Capability.MOBILENET, Capability.LOGIT_SCALE, Capability.UPDATE_RMS, Capability.SERVER_SCHEDULE)
+_NEEDED = (Capability.LOGIT_SCALE, Capability.UPDATE_RMS, Capability.SERVER_SCHEDULE)
 
 
 def suits_sparse_vector(draft: Draft) -> bool:
     """Return whether a job can use the training settings that are tuned for the sparse-vector filter `svt`.
 
-    It must be a quick job from pretrained weights or from a MobileNetUNet in `model.initial`, with `svt` as its only
+    It must be a quick job from pretrained weights or from a tuned network in `model.initial`, with `svt` as its only
     filter and without DP-SGD. Its aggregation must be FedAvgM or unset, and its sites must support the settings.
     """
     is_open = draft.get("aggregation.algorithm") in (None, "FedAvgM")
-    has_weights = draft.has_pretrained if draft.get("model.initial") is None else continues_mobilenet(draft)
-    is_available = has_weights and all(map(draft.can_use, _NEEDED))
+    has_weights = draft.has_pretrained if draft.get("model.initial") is None else continues_tuned_network(draft)
+    is_available = has_weights and draft.can_use(DEFAULT_SLICE_NETWORK) and all(map(draft.can_use, _NEEDED))
     is_alone = draft.filters == {"svt"} and len(draft.get("privacy.filters")) == 1 and not draft.is_private
     return is_alone and draft.is_quick and is_open and is_available
 
 
-def continues_mobilenet(draft: Draft) -> bool:
-    """Return whether a job trains a MobileNetUNet from the weights of `model.initial`."""
+def continues_tuned_network(draft: Draft) -> bool:
+    """Return whether a job trains a network with a `Tuning` from the weights of `model.initial`."""
     has_initial = draft.get("model.initial") is not None
-    return has_initial and draft.get("model.network.name") == MOBILENET_UNET and not draft.only_evaluates
+    return has_initial and draft.network.tuning is not None and not draft.only_evaluates
 
 
 def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> None:
@@ -100,15 +100,16 @@ def untuned_warning(plan: Plan) -> Iterator[str]:
         return
     if plan.training.update_rms:
         scale = network.args.get("logit_scale", 1)
-        if plan.model.initial and network.name == MOBILENET_UNET and scale != LOGIT_SCALE:
+        if plan.model.initial and network.row.tuning and scale != LOGIT_SCALE:
             yield Advice(
                 f"model.initial has a logit_scale of {scale}, but the settings for the filter svt are tuned for "
                 f"{LOGIT_SCALE}, so the noise may cost more than the training gains",
                 "compare the scores with those of model.initial, or train a new model with the filter",
             )
         return
-    if plan.model.initial and network.name != MOBILENET_UNET:
-        remedy = f"they exist only for a {MOBILENET_UNET}, and model.initial is a {network.name}, so train a new model"
+    tuned = " or ".join(network_names(lambda row: row.tuning))
+    if plan.model.initial and not network.row.tuning:
+        remedy = f"they exist only for a {tuned}, and model.initial is a {network.name}, so train a new model"
     elif len(filters) > 1 or plan.training.differential_privacy:
         remedy = "make svt the only filter of a job without differential privacy"
     elif isinstance(plan.aggregation, FedAvg) and plan.aggregation.is_secure:
@@ -116,7 +117,7 @@ def untuned_warning(plan: Plan) -> Iterator[str]:
         return
     else:
         remedy = (
-            f"they need the effort quick, a pretrained {MOBILENET_UNET}, no aggregation but FedAvgM, no own image, and "
+            f"they need the effort quick, a pretrained {tuned}, no aggregation but FedAvgM, no own image, and "
             "version 0.6 at all sites"
         )
     yield Advice("the job lacks the settings for the filter svt, so the model will probably learn little", remedy)

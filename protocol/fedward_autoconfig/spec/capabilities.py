@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto, unique
+from functools import partial
+from operator import eq
 from typing import Any
 
 from fedward_autoconfig.spec.fields import read_field
-from fedward_protocol.plan.model import DINOV2_PROBE
-from fedward_protocol.plan.model import MOBILENET as _MOBILENET
+from fedward_protocol.networks.row import BuiltInNetwork
+from fedward_protocol.networks.table import NETWORKS
 
 Release = tuple[int, int]
 """The major and the minor number of a version."""
@@ -44,6 +46,7 @@ class Requirement:
         field: The path of the job's setting that needs the capability. The hub refuses it if a site is too old.
         is_used: Returns whether a value of `field`, which is not None, needs the capability.
         only_to_train: Whether a job that only evaluates can do without the capability.
+        network: The network that the capability stands for.
     """
 
     since: Release
@@ -52,21 +55,30 @@ class Requirement:
     field: str | None = None
     is_used: Callable[[Any], bool] = lambda _: True
     only_to_train: bool = False
+    network: BuiltInNetwork | None = None
+
+
+_OF_NETWORKS = {
+    name: Requirement(row.since, Provider.BOTH, f"a {name}", "model.network.name", partial(eq, name), network=row)
+    for name, row in NETWORKS.items()
+    if row.since
+}
 
 
 @unique
 class Capability(Enum):
     """The features that older releases lack, each with the first release that supports it.
 
-    When jobs get a new field, add a member whose `Requirement.field` is the path of that field.
+    When jobs get a new field, add a member whose `Requirement.field` is the path of that field. A new network
+    needs no member, because its row in the table of networks serves as one.
     """
 
-    SLICE_NETWORKS = Requirement((0, 3), Provider.BOTH, "a pretrained network for slices")
+    SLICE_NETWORKS = replace(_OF_NETWORKS["ResNetUNet"], subject="a pretrained network for slices", field=None)
     LARGEST_COMPONENT = Requirement((0, 3), Provider.BOTH, "post-processing")
     TARGET_STATISTICS = Requirement((0, 3), Provider.SITE, "classes from the sites' statistics")
     FEWER_PROCESSES = Requirement((0, 3), Provider.BOTH, "more processes than a site has GPUs")
 
-    MOBILENET = Requirement((0, 4), Provider.BOTH, "a pretrained MobileNetUNet")
+    MOBILENET = replace(_OF_NETWORKS["MobileNetUNet"], subject="a pretrained MobileNetUNet", field=None)
     BLUR = Requirement((0, 4), Provider.BOTH, "blur")
     THRESHOLD = Requirement((0, 4), Provider.BOTH, "a fixed threshold")
     PICTURE_SIZE = Requirement((0, 4), Provider.BOTH, "a size for pictures", "training.pictureSize")
@@ -90,7 +102,7 @@ class Capability(Enum):
 
     ANCESTORS = Requirement((0, 6), Provider.BOTH, "a record of the jobs that trained model.initial")
     COARSE_PROFILE = Requirement((0, 6), Provider.BOTH, "a coarse scan profile", "training.coarseProfile", bool)
-    PROBE = Requirement((0, 6), Provider.BOTH, f"a {DINOV2_PROBE}", "model.network.name", lambda it: it == DINOV2_PROBE)
+    PROBE = _OF_NETWORKS["DINOv2Probe"]
     LOGIT_SCALE = Requirement((0, 6), Provider.TRAINER, "a factor on its logits", "model.network.args.logit_scale")
     UPDATE_RMS = Requirement((0, 6), Provider.BOTH, "updates of a fixed size", "training.updateRms")
     SERVER_SCHEDULE = Requirement((0, 6), Provider.BOTH, "a schedule at the server", "aggregation.serverSchedule")
@@ -99,17 +111,20 @@ class Capability(Enum):
     NO_VALIDATION = Requirement((0, 7), Provider.BOTH, "no validation", "data.validationFraction", lambda it: it == 0)
     WEIGHT_EXPONENT = Requirement((0, 7), Provider.BOTH, "an exponent on weights", "aggregation.weightExponent")
     GUIDED_OUTLINES = Requirement((0, 7), Provider.TRAINER, "guided outlines", "model.network.args.guided")
-    MOBILENET_CLASSIFIER = Requirement(
-        (0, 7), Provider.BOTH, f"a {_MOBILENET}", "model.network.name", lambda it: it == _MOBILENET
-    )
+    MOBILENET_CLASSIFIER = _OF_NETWORKS["MobileNetV3"]
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""
-        row = self.value
-        if row.field is None or (row.only_to_train and read_field(spec, "rounds.count") == 0):
-            return False
-        value = read_field(spec, row.field)
-        return value is not None and row.is_used(value)
+        return _is_needed(self.value, spec)
+
+
+Feature = Capability | BuiltInNetwork
+"""Something that older releases may lack."""
+
+_MEMBERS: dict[Feature, Feature] = {each.value.network: each for each in Capability if each.value.network}
+"""The members that stand for a network, by that network."""
+_REQUIREMENTS: dict[Feature, Requirement] = {each: each.value for each in Capability}
+_REQUIREMENTS |= {NETWORKS[name]: row for name, row in _OF_NETWORKS.items() if NETWORKS[name] not in _MEMBERS}
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +137,7 @@ class Obstacle:
         is_certain: False if the capability may be there. Rules then do not choose it, but the user may.
     """
 
-    capability: Capability
+    capability: Feature
     cause: str
     remedy: str
     is_certain: bool = True
@@ -146,21 +161,22 @@ class Capabilities:
             has_own_image: Whether the job replaces the sites' trainer image with one whose release is unknown.
         """
         releases = [_release(version) for version in versions]
-        return cls(tuple(found for each in Capability for found in _obstacles(each, releases, has_own_image)))
+        return cls(tuple(found for each in _REQUIREMENTS for found in _obstacles(each, releases, has_own_image)))
 
-    def __contains__(self, capability: Capability) -> bool:
+    def __contains__(self, capability: Feature) -> bool:
         return self.obstacle_to(capability) is None
 
-    def obstacle_to(self, capability: Capability) -> Obstacle | None:
+    def obstacle_to(self, capability: Feature) -> Obstacle | None:
         """Return why a job cannot rely on a capability, or None if it can.
 
         If there are several reasons, one that proves the capability missing is preferred to one that leaves it
         uncertain.
         """
-        found = (each for each in self.obstacles if each.capability is capability)
+        wanted = _MEMBERS.get(capability, capability)
+        found = (each for each in self.obstacles if _MEMBERS.get(each.capability, each.capability) is wanted)
         return max(found, key=lambda each: each.is_certain, default=None)
 
-    def rules_out(self, capability: Capability) -> bool:
+    def rules_out(self, capability: Feature) -> bool:
         """Return whether a capability is known to be missing, and not merely unknown."""
         obstacle = self.obstacle_to(capability)
         return obstacle is not None and obstacle.is_certain
@@ -174,9 +190,8 @@ class Capabilities:
 
         `spec` is the job's spec as camelCase JSON. Each pair has the field's path, and a text with cause and remedy.
         """
-        for capability in Capability:
-            row = capability.value
-            if row.field is not None and self.rules_out(capability) and capability.is_needed_by(spec):
+        for capability, row in _REQUIREMENTS.items():
+            if row.field is not None and self.rules_out(capability) and _is_needed(row, spec):
                 yield row.field, f"the job or its initial model has {row.subject}, but {self.obstacle_to(capability)}"
 
 
@@ -192,8 +207,15 @@ def with_older_sites(capabilities: Capabilities, *, of_0_2: bool, of_0_3: bool) 
     return capabilities.with_obstacles(Capabilities.of_sites(versions).obstacles)
 
 
-def _obstacles(capability: Capability, releases: list[Release | None], has_own_image: bool) -> Iterator[Obstacle]:
-    row = capability.value
+def _is_needed(row: Requirement, spec: Mapping[str, Any]) -> bool:
+    if row.field is None or (row.only_to_train and read_field(spec, "rounds.count") == 0):
+        return False
+    value = read_field(spec, row.field)
+    return value is not None and row.is_used(value)
+
+
+def _obstacles(capability: Feature, releases: list[Release | None], has_own_image: bool) -> Iterator[Obstacle]:
+    row = _REQUIREMENTS[capability]
     needed = _shown(row.since)
     if has_own_image and row.provider is not Provider.SITE:
         cause = f"the job's own image may be older than version {needed}"

@@ -8,12 +8,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability, with_older_sites
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability, Feature, with_older_sites
 from fedward_autoconfig.spec.fields import check_field, keys_of, read_field
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.networks.row import BuiltInNetwork
+from fedward_protocol.networks.table import network_named
 from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
-from fedward_protocol.plan.model import DINOV2_PROBE, SLICE_NETWORKS
 
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
@@ -65,7 +66,7 @@ class Draft:
         self.effort = effort
         self.choices: list[Choice] = []
 
-    def can_use(self, capability: Capability) -> bool:
+    def can_use(self, capability: Feature) -> bool:
         """Return whether the job may use a feature that older releases of Fedward lack."""
         return capability in self.capabilities
 
@@ -98,12 +99,17 @@ class Draft:
         return self.is_private or not self.filters.isdisjoint({"gaussianNoise", "svt"})
 
     @property
+    def network(self) -> BuiltInNetwork:
+        """The properties of the network that the job names so far, from the table of networks."""
+        return network_named(self.get("model.network.name"))
+
+    @property
     def has_slice_network(self) -> bool:
-        return self.get("model.network.name") in SLICE_NETWORKS
+        return self.network.slices is not None
 
     @property
     def has_probe(self) -> bool:
-        return bool(self.get("model.network.name") == DINOV2_PROBE)
+        return self.network.is_probe
 
     @property
     def only_evaluates(self) -> bool:

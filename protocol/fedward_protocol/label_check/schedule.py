@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fedward_protocol.plan import Filter, GaussianNoise, Plan, SparseVector
-from fedward_protocol.plan.model import DINOV2_PROBE
 
 _EARLIEST_COMPLETE = 6
 """The earliest target round for comparing all labels with the model. An earlier model has learnt too little."""
@@ -34,8 +33,7 @@ def checks_labels(plan: Plan) -> bool:
 
     All do, except a DINOv2Probe on volumes, for which the comparison would take longer than the training.
     """
-    network = plan.model.network
-    return network is None or network.name != DINOV2_PROBE or len(plan.training.patch) == 2
+    return not plan.model.network_row.is_probe or len(plan.training.patch) == 2
 
 
 def sample_round(plan: Plan) -> int:

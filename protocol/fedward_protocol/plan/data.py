@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import (
-    Field,
-)
+from pydantic import Field
 
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, MOST_TARGETS
+from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, is_unset
 from fedward_protocol.scores import brats
@@ -97,7 +96,8 @@ class Data(Frozen):
         | None
     ) = None
     validation_fraction: Annotated[
-        float, Field(ge=0, lt=1, description="Share of patients held out at each site; 0 only for a DINOv2Probe")
+        float,
+        Field(ge=0, lt=1, description=f"Share of patients held out at each site; 0 only for a {DEFAULT_PROBE.name}"),
     ] = USUAL_VALIDATION_FRACTION
     test_fraction: (
         Annotated[

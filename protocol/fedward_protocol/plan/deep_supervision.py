@@ -42,7 +42,9 @@ def covering_heads(rule: Filter, model: Model) -> Filter:
 def _head_tensors(model: Model) -> Iterator[tuple[str, str]]:
     """Yield pairs of tensor names: one of a DynUNet's output layer, and its counterpart in a deep-supervision head."""
     network = model.network
-    if not (model.is_built_in and network and network.name == "DynUNet" and network.args.get("deep_supervision")):
+    if not (
+        model.is_built_in and network and network.row.has_deep_supervision and network.args.get("deep_supervision")
+    ):
         return
     count = network.args.get("deep_supr_num", 1)
     if not isinstance(count, int):

@@ -3,29 +3,23 @@
 from __future__ import annotations
 
 from fnmatch import fnmatchcase
-from typing import Annotated, Literal
+from typing import Annotated
 
-from pydantic import (
-    Field,
-    JsonValue,
-)
+from pydantic import Field, JsonValue
 
+from fedward_protocol.networks.row import BuiltInNetwork
+from fedward_protocol.networks.table import DEFAULT_NETWORK, DEFAULT_PROBE, network_named, network_names
 from fedward_protocol.plan.base import Frozen, is_unset
-from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3, RESNET_18
+from fedward_protocol.pretrained import WeightsName
 from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_in_task
 
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """The pattern of a path in `script.include`. No part begins with a dot, so it cannot leave the program's folder."""
 
-RESNET_UNET = "ResNetUNet"
-MOBILENET_UNET = "MobileNetUNet"
-DINOV2_PROBE = "DINOv2Probe"
-SLICE_NETWORKS = {RESNET_UNET: RESNET_18, MOBILENET_UNET: MOBILENET_V3, DINOV2_PROBE: DINOV2_SMALL}
-"""The networks for segmentation that are not classes of MONAI's, each with the weights that fit its encoder."""
-DINOV2 = "DINOv2"
-MOBILENET = "MobileNetV3"
-CLASSIFIERS = {DINOV2: DINOV2_SMALL, MOBILENET: MOBILENET_V3}
-"""The networks for classification, each with its pretrained weights."""
+DINOV2_PROBE = DEFAULT_PROBE.name
+_OWN_NETWORKS = ", ".join(network_names(lambda row: not (row.is_in_monai or row.task.has_targets)))
+_CLASSIFIERS = " or ".join(network_names(lambda row: row.task.has_targets))
+_PRETRAINED_NETWORKS = ", ".join(network_names(lambda row: row.weights))
 
 TensorPatterns = Annotated[
     tuple[Annotated[str, Field(min_length=1, max_length=256)], ...], Field(min_length=1, max_length=64)
@@ -39,27 +33,26 @@ class Network(Frozen):
         str,
         Field(
             max_length=64,
-            description=f"Class of monai.networks.nets, {MOBILENET_UNET}, {RESNET_UNET}, {DINOV2_PROBE}, "
-            f"or {DINOV2} or {MOBILENET} to classify",
+            description=f"Class of monai.networks.nets, {_OWN_NETWORKS}, or {_CLASSIFIERS} to classify",
         ),
-    ] = "SegResNet"
+    ] = DEFAULT_NETWORK.name
     args: Annotated[
         dict[str, JsonValue],
         Field(description="Keyword arguments of the class; channels and classes follow from the data where left out"),
     ] = {}
-    pretrained: (
-        Literal["timm/resnet18.a1_in1k", "timm/mobilenetv3_large_100.ra_in1k", "facebook/dinov2-small"] | None
-    ) = Field(
-        None,
-        exclude_if=is_unset,
-        description=f"Public weights that a {RESNET_UNET}, {MOBILENET_UNET}, {DINOV2_PROBE}, {DINOV2} or {MOBILENET} "
-        "starts from",
+    pretrained: WeightsName | None = Field(
+        None, exclude_if=is_unset, description=f"Public weights to start from, for {_PRETRAINED_NETWORKS}"
     )
+
+    @property
+    def row(self) -> BuiltInNetwork:
+        """The network's properties, from the table of networks."""
+        return network_named(self.name)
 
     def slice_axis(self, dimensions: int) -> int | None:
         """Return the axis along which a 2D network slices a volume; None for pictures and for other networks."""
         axis = self.args.get("slice_axis", 2)
-        has_slices = self.name in SLICE_NETWORKS and self.args.get("spatial_dims", dimensions) == 3
+        has_slices = self.row.slices and self.args.get("spatial_dims", dimensions) == 3
         return axis if has_slices and isinstance(axis, int) and axis in range(3) else None
 
 
@@ -154,9 +147,14 @@ class Model(Frozen):
         return not (self.bundle or self.script)
 
     @property
+    def network_row(self) -> BuiltInNetwork:
+        """The properties of the network that a built-in task trains, from the table of networks."""
+        return self.network.row if self.network else DEFAULT_NETWORK
+
+    @property
     def is_probe(self) -> bool:
         """Whether a built-in task trains only a linear head for each pixel, on frozen features."""
-        return self.is_built_in and self.network is not None and self.network.name == DINOV2_PROBE
+        return self.is_built_in and self.network_row.is_probe
 
     @property
     def sums_all_patients(self) -> bool:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import (
-    Field,
-    model_validator,
-)
+from pydantic import Field, model_validator
 
+from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
 from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, RegionName, Voxels, is_unset
 from fedward_protocol.plan.schedules import Schedule, decay
@@ -60,7 +58,8 @@ class DifferentialPrivacy(Frozen):
     shared_noise: SharedNoise | None = Field(
         None,
         exclude_if=is_unset,
-        description="Each site adds only a part of the noise; for a linear head on DINOv2, with aggregation.secure",
+        description="Each site adds only a part of the noise; "
+        f"for a linear head on {DEFAULT_CLASSIFIER.name}, with aggregation.secure",
     )
 
     @model_validator(mode="after")

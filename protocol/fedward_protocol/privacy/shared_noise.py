@@ -10,8 +10,8 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
+from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan import Plan, SharedNoise
-from fedward_protocol.plan.model import DINOV2_PROBE
 from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
 
 
@@ -42,8 +42,8 @@ def conflicts(plan: Plan) -> Iterator[str]:
     training = plan.training
     if not plan.model.sums_all_patients:
         yield (
-            f"shared noise covers only the built-in classification task and the network {DINOV2_PROBE}, which send one "
-            "noisy sum a round; remove it, or set model.network.name"
+            f"shared noise covers only the built-in classification task and the network {DEFAULT_PROBE.name}, which "
+            "send one noisy sum a round; remove it, or set model.network.name"
         )
         return
     if not plan.aggregation.is_secure:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import torch
+
 import fedward
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe
@@ -21,7 +23,8 @@ class ProbeRounds:
     The frozen features of the training patients are computed only once.
     """
 
-    def __init__(self, network: DINOv2Probe, patients: Sequence[Item], plan: Plan, cache: Cache) -> None:
+    def __init__(self, network: torch.nn.Module, patients: Sequence[Item], plan: Plan, cache: Cache) -> None:
+        assert isinstance(network, DINOv2Probe)
         store = WindowStore(network, plan, cache)
         network.recall = store.recall
         self._patients = len(patients)

@@ -31,7 +31,6 @@ with without_optional_packages():
     from fedward_imaging.segmentation.ablation import with_ablations
     from fedward_imaging.segmentation.ballot import Ballot
     from fedward_imaging.segmentation.cases import Item, load_cases
-    from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe
     from fedward_imaging.segmentation.examples import write_examples
     from fedward_imaging.segmentation.inference import predict, slices_of
     from fedward_imaging.segmentation.label_check.masks import check_masks
@@ -78,7 +77,7 @@ def main() -> None:
     cache = Cache(job.state)
     cases = load_cases(job.folders, plan, threads, cache, is_external=plan.is_external(job.site))
     probe = None
-    if isinstance(network, DINOv2Probe) and cases.training and plan.rounds.count:
+    if plan.model.is_probe and cases.training and plan.rounds.count:
         probe = ProbeRounds(network, cases.training, plan, cache)
     groups = CaseGroups(job, plan)
     skipped, set_aside = reported_counts([cases], job.min_cases)

@@ -14,8 +14,8 @@ from fedward_autoconfig import configure
 from fedward_cli.folders.bundle_metadata import lowest_version
 from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.folders.run import Folder
+from fedward_protocol.networks.table import NETWORKS
 from fedward_protocol.plan import Bundle, Model, Network
-from fedward_protocol.plan.model import SLICE_NETWORKS
 
 ARGS = {"channels": [4, 8], "strides": [2], "num_res_units": 1, "norm": "instance"}
 
@@ -119,9 +119,9 @@ def test_a_model_from_imagenet_weights_names_their_caveat(plan, name):
     def files(**pretrained):
         return bundle_files(plan.model_copy(update={"model": Model(network=Network(name=name, **pretrained))}))
 
-    delivered = files(pretrained=SLICE_NETWORKS[name].name)
+    delivered = files(pretrained=NETWORKS[name].weights.name)
 
-    assert all(part in delivered["NOTICE"] for part in (SLICE_NETWORKS[name].name, "Apache-2.0", "non-commercial"))
+    assert all(part in delivered["NOTICE"] for part in (NETWORKS[name].weights.name, "Apache-2.0", "non-commercial"))
     assert "NOTICE" in delivered["LICENSE"]
     assert "NOTICE" not in files()
 

@@ -1,0 +1,17 @@
+"""The constants by which releases up to 0.7 named networks. Only `RENAMED` of `moved.py` refers to them."""
+
+from __future__ import annotations
+
+from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3, RESNET_18
+
+RESNET_UNET = "ResNetUNet"
+MOBILENET_UNET = "MobileNetUNet"
+DINOV2_PROBE = "DINOv2Probe"
+SLICE_NETWORKS = {RESNET_UNET: RESNET_18, MOBILENET_UNET: MOBILENET_V3, DINOV2_PROBE: DINOV2_SMALL}
+DINOV2 = "DINOv2"
+MOBILENET = "MobileNetV3"
+CLASSIFIERS = {DINOV2: DINOV2_SMALL, MOBILENET: MOBILENET_V3}
+MOBILENET_FOR_VOLUMES = f"a {MOBILENET} classifies only 2D images; for volumes, set model.network.name to {DINOV2}"
+MOBILENET_WITH_PRIVACY = (
+    f"differential privacy trains only a linear head, and no {MOBILENET}; set model.network.name to {DINOV2}"
+)
