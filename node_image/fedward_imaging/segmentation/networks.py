@@ -146,7 +146,7 @@ def supervised_logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan
     Each head's logits keep their lower resolution. DynUNet's own forward pass would enlarge them all, which multiplies
     the memory that the loss needs.
     """
-    if not (plan.model.network_row.has_deep_supervision and network.deep_supervision):
+    if not getattr(network, "deep_supervision", False):
         return [forward(network, images, plan)]
     is_flat = len(plan.training.patch) == 2
     layers: Any = network
