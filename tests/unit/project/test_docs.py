@@ -211,6 +211,8 @@ def opened(site, address):
 def test_the_site_keeps_a_releases_pages_and_the_anchors_of_its_messages(site, release):
     tree = releases.unpacked(release)
     pages = {str(page.relative_to(tree)) for page in tree.glob("docs/**/*.md") if page.stem not in ("index", "README")}
+    # These pages of the first releases have no successor.
+    pages = {page for page in pages if not page.startswith(("docs/decisions/", "docs/tracing.md"))}
     lost = set()
     for link in pages | printed_links(tree):
         path, _, anchor = link.partition("#")
