@@ -1,7 +1,7 @@
 """Aggregation rules, computed block by block.
 
 To add a rule: describe its settings in `fedward_protocol.plan`, write a function here, and add it to `RULES`.
-Give it a row in `ALL_RULES` of the tests, and in docs/explanation/architecture.md#aggregation-strategies.
+Give it a row in `ALL_RULES` of the tests, and in docs/explanation/architecture.md.
 """
 
 from __future__ import annotations
