@@ -167,7 +167,7 @@ def _check_balancer(service: Manifest) -> Iterator[ObjectProblem]:
 
 def _warning_of_hub(reason: str, message: str) -> ObjectProblem:
     """Return a warning that this hub lacks a restriction which a newly installed hub has."""
-    return ObjectProblem(Level.WARNING, "hub", reason, message, "read docs/how-to/share-a-hub.md")
+    return ObjectProblem(Level.WARNING, "hub", reason, message, "read docs/how-to/hub-admin.md#add-missing-limits")
 
 
 def deployments_named(name: str, objects: Sequence[Manifest]) -> list[Manifest]:

@@ -127,7 +127,7 @@ def test_report_and_model_card_repeat_the_jobs_warnings_about_the_data(ran, tmp_
     report = fetched(cluster, tmp_path / "fetched")
 
     for text in (report.read_text(), report.with_name("model-card.md").read_text()):
-        assert ("data-warnings.md" in text) == bool(message)
+        assert ("troubleshooting.md" in text) == bool(message)
         assert ("SlicesSkipped, with a count of 12" in text) == bool(message)
 
 

@@ -16,7 +16,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 _DIFFERENCE = re.compile(r"(?P<code>\w+) \((?P<sites>[^()]+)\)")
 _COUNTS = re.compile(r"(?P<site>[\w-]+): (?P<counts>\w+ \d+(, \w+ \d+)*)")
-_REMEDY = "Look it up in docs/reference/data-warnings.md. At the hospital, fedward data check shows the details."
+_REMEDY = "Look it up in docs/reference/troubleshooting.md. At the hospital, fedward data check shows the details."
 
 
 def write_cluster_job(
