@@ -6,12 +6,16 @@ import multiprocessing
 import os
 import re
 import runpy
+import shutil
 import sys
+import tempfile
 from collections import Counter
 from pathlib import Path
 
 import pytest
 import typer.main
+
+from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 
 pytest_plugins = ["tests.brief", "tests.kept", "tests.properties", "tests.timing"]
 
@@ -61,6 +65,22 @@ def short_sockets():
     from fedward.sockets import shorten_multiprocessing_sockets
 
     shorten_multiprocessing_sockets()
+
+
+def pytest_configure(config):
+    """Keep the records of checked cases out of the user's cache, also in fixtures and child processes."""
+    records = tempfile.TemporaryDirectory(prefix="fedward-records-", ignore_cleanup_errors=True)
+    config.add_cleanup(records.cleanup)
+    os.environ[RECORD_VARIABLE] = records.name
+
+
+@pytest.fixture(scope="module", autouse=True)
+def records_of_one_module():
+    """Each check looks through all records for abandoned ones, so they must not pile up."""
+    records = Path(os.environ[RECORD_VARIABLE])
+    yield
+    for record in records.iterdir():
+        shutil.rmtree(record, ignore_errors=True)
 
 
 def pytest_addoption(parser):

@@ -34,6 +34,7 @@ from fedward_cli.report.data import overall_curves
 from fedward_cli.report.paired.tables import notes_on, summary_lines, tables_of
 from fedward_cli.terminal import summary
 from fedward_cli.terminal.view import FewLines, Lines, View
+from fedward_imaging.progress import ProgressLines, watched
 
 __all__ = [
     "ComparedScore",
@@ -235,7 +236,7 @@ def run(
     for note in notes(job):
         view.say(f"note: {note}")
     with run_folder(job, chosen, view.say) as folder:
-        result = _in_thread(lambda stop: run_local(job, folder, view=view, report=True, stop=stop))
+        result = _in_thread(lambda stop: run_local(job, folder, view=view, report=True, stop=stop), view)
     finished = Run(folder.resolve(), result)
     if result.state != "Completed":
         raise RunFailedError(finished)
@@ -301,7 +302,7 @@ def compare(
         train = partial(run_training, stop=stop)
         return comparing.compare(request, chosen, folder, train, new_view, seeds=seeds, simulated_sites=simulated)
 
-    compared = _in_thread(work)
+    compared = _in_thread(work, new_view())
     outcome, paired = compared.outcome, compared.paired
     comparison = Comparison(
         folder=folder,
@@ -407,13 +408,14 @@ def _check_lists(**lists: Sequence[str]) -> None:
             raise InputError(f"{name}: takes a list, such as {value.split()}")
 
 
-def _in_thread(work: Callable[[threading.Event], _Outcome]) -> _Outcome:
+def _in_thread(work: Callable[[threading.Event], _Outcome], view: View) -> _Outcome:
     """Run `work` in a thread, which leaves the caller's event loop and signal handlers alone.
 
-    An interrupt sets the event that `work` receives, and waits until `work` has returned.
+    An interrupt sets the event that `work` receives, and waits until `work` has returned. `view` shows the
+    progress of long phases.
     """
     stop = threading.Event()
-    with ThreadPoolExecutor(max_workers=1, thread_name_prefix="fedward") as pool:
+    with watched(ProgressLines(view.say)), ThreadPoolExecutor(max_workers=1, thread_name_prefix="fedward") as pool:
         try:
             return pool.submit(work, stop).result()
         finally:

@@ -7,6 +7,8 @@ import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+_MOST_READERS = 4
+
 
 def cores(root: Path = Path("/")) -> int:
     """Return the number of cores to use: OMP_NUM_THREADS if it is set, or else what affinity and CPU quotas allow.
@@ -16,6 +18,11 @@ def cores(root: Path = Path("/")) -> int:
     """
     allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     return min(thread_count(os.environ, allowed, quota) for quota in ("", *_quotas(root)))
+
+
+def reading_threads() -> int:
+    """Return the number of threads with which this machine reads a site's scans. The memory budget may allow fewer."""
+    return min(cores(), _MOST_READERS)
 
 
 def thread_count(environment: Mapping[str, str], cores: int, quota: str) -> int:

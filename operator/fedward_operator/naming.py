@@ -60,6 +60,8 @@ INSPECT = "fedward.io/inspect"
 
 LABEL_DATASET = "fedward.io/dataset"
 LABEL_CLAIM = "fedward.io/data-claim"
+FAILED_AT = "fedward.io/failed-at"
+"""The annotation of a record's claim with the time at which a pod could not start with it."""
 LABEL_BASIS = "fedward.io/basis"
 HEARTBEAT = "fedward-site"
 """The Lease that a site renews in its namespace at the hub."""
@@ -115,6 +117,11 @@ def job_token(site_job: str) -> str:
 
 def inspection_job(dataset: str, basis: str) -> str:
     return f"inspection-{dataset[:40].rstrip('-')}-{basis[:8]}"
+
+
+def record_claim(dataset: str, digest: str) -> str:
+    """Return the name of the PersistentVolumeClaim that holds a dataset's record of checked cases."""
+    return f"checked-{dataset[:40].rstrip('-')}-{digest[:8]}"
 
 
 def state(site_job: str) -> str:

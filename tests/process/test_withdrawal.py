@@ -130,6 +130,7 @@ def test_one_command_lists_and_erases_a_patient_and_keeps_the_others(run, tmp_pa
     others = [line for line in table.read_bytes().splitlines() if ERASED.encode() not in line]
     ask = ("audit", "patient", f"--from={folder.out}")
     listed = fedward(*ask, ERASED)
+    assert "held: perhaps thumbnails" in listed
     assert read_result(folder.out).model.digest[:12] in listed
     assert f"delivered the model {read_result(folder.out).model.announced_digest[:12]}" in listed
     assert ("trainers/north/cases.csv" in listed, table in files_naming(folder.out, ERASED)) == (True, True)

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from fedward_cli.errors import FAILED, InputError, visible
+from fedward_cli.commands.terminal import progress_bar
+from fedward_cli.errors import FAILED, InputError
+from fedward_imaging.progress import steps_as_phases
 
 data = typer.Typer(
     no_args_is_help=True, help="Import DICOM or annotations, check data sets, and split one into simulated hospitals."
@@ -84,7 +84,7 @@ def import_dicom(
     from fedward_cli.data.importing import Origin, run_import
 
     origin = Origin(source, studies, token_file, ca_file, retries, allow_http_password, out)
-    with _progress() as progress:
+    with progress_bar(), steps_as_phases() as progress:
         folder = None if dry_run else out
         text, is_complete = run_import(
             origin, folder, rules, state, workers, progress, labels, targets or (), line_width
@@ -120,9 +120,9 @@ def check(
 
     if html and (html.suffix.lower() not in (".html", ".htm") or html.is_dir() or not html.parent.is_dir()):
         raise InputError(f"--html {html}: name a file that ends in .html, in a folder that exists")
-    with _progress() as progress:
+    with progress_bar():
         section = data_section(layout, patient_pattern)
-        report = check_folders(folders, section, threads, progress, wanted_targets(targets or ()))
+        report = check_folders(folders, section, threads, targets=wanted_targets(targets or ()))
     typer.echo(report.json() if as_json else check_text(report))
     if html:
         write_page(html, report, html_cases)
@@ -171,7 +171,7 @@ def split(
         weights = None if shares is None else [float(share) for share in shares.split(",")]
     except ValueError:
         raise InputError(f"--shares {shares}: give one number for each site, such as 8,4,2,1") from None
-    with _progress() as progress:
+    with progress_bar():
         result = split_dataset(
             source,
             out,
@@ -185,29 +185,5 @@ def split(
             patient_pattern=patient_pattern,
             layout=layout,
             threads=threads,
-            progress=progress,
         )
     typer.echo(split_text(result))
-
-
-@contextmanager
-def _progress() -> Iterator[Callable[[str, int], None]]:
-    """Yield a callback that takes a progress bar's title and total, and advances that bar by one step."""
-    from threading import Lock
-
-    from rich.console import Console
-    from rich.markup import escape
-    from rich.progress import Progress, TaskID
-
-    console = Console(stderr=True)
-    tasks: dict[str, TaskID] = {}
-    lock = Lock()
-    with Progress(console=console, transient=True, disable=not console.is_terminal) as bars:
-
-        def advance(title: str, total: int) -> None:
-            with lock:
-                if title not in tasks:
-                    tasks[title] = bars.add_task(escape(visible(title)), total=total)
-                bars.advance(tasks[title])
-
-        yield advance

@@ -6,11 +6,14 @@ import re
 import shutil
 import sys
 import textwrap
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import typer
 
 from fedward_cli.errors import printable
+from fedward_imaging.progress import Position, watched
 
 if TYPE_CHECKING:
     from fedward_cli.terminal.view import View
@@ -30,6 +33,32 @@ def _wrap(line: str, width: int) -> str:
     joined = re.sub(r"`[^`]*`|\{.*\}|\S*pip install .*", lambda code: code[0].replace(" ", "\0"), line)
     wrapped = textwrap.fill(joined, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
     return wrapped.replace("\0", " ")
+
+
+@contextmanager
+def progress_bar() -> Iterator[None]:
+    """On a terminal, show the phases of a block as a bar, in place of the lines that every command prints for them."""
+    from rich.console import Console
+    from rich.markup import escape
+    from rich.progress import Progress
+
+    console = Console(stderr=True)
+    if not console.is_terminal:
+        yield
+        return
+    bars = Progress(console=console, transient=True)
+
+    def show(now: Position | None) -> None:
+        title = escape(printable(now.title)) if now else None
+        for task in bars.tasks:
+            if task.description != title:
+                bars.remove_task(task.id)
+        if now and title:
+            bar = bars.task_ids[0] if bars.tasks else bars.add_task(title, total=now.total or None)
+            bars.update(bar, completed=now.done)
+
+    with bars, watched(show, interval_s=0.1):
+        yield
 
 
 def progress_view(*, stderr: bool = False, has_summary: bool = False) -> View:

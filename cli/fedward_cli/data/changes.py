@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedward_cli.report.wording import plural
+from fedward_imaging.progress import phase
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.reasons import RefusedError
 
@@ -43,10 +44,12 @@ class DataFiles:
             regular = [path for path in self._files if path.is_file()]
             if sum(path.stat().st_size for path in regular) > _MOST_BYTES:
                 return ""
-            for path in regular:
-                whole.update(os.fsencode(os.path.relpath(path, self._root)) + b"\0")
-                with path.open("rb") as file:
-                    whole.update(hashlib.file_digest(file, "sha256").digest())
+            with phase("computing the data's checksum", len(regular)) as advance:
+                for path in regular:
+                    whole.update(os.fsencode(os.path.relpath(path, self._root)) + b"\0")
+                    with path.open("rb") as file:
+                        whole.update(hashlib.file_digest(file, "sha256").digest())
+                    advance()
         except OSError:
             return ""
         return whole.hexdigest()

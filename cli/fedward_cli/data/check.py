@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
-from fedward_cli.errors import InputError
+from fedward_cli.errors import InputError, visible
 from fedward_cli.jobs.class_findings import across_sites
 from fedward_cli.jobs.findings import DataFinding, by_cause, of_notices
 from fedward_cli.report.class_table import TABULATED, class_table
@@ -20,6 +20,7 @@ from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.near_copies.cases import SiteCase, notices_between_sites, pairs_of_sites
 from fedward_imaging.datasets.refusals import at_site, descriptions_for
+from fedward_imaging.progress import phase
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
@@ -101,9 +102,16 @@ def check_folders(
     for folder in dict.fromkeys(folders):
         try:
             advance = partial(progress, f"reading {folder}")
-            surveys[folder] = survey(
-                folder, data, threads=threads, targets=targets, any_task=True, progress=advance, may_lack_channels=True
-            )
+            with phase(visible(str(folder))):
+                surveys[folder] = survey(
+                    folder,
+                    data,
+                    threads=threads,
+                    targets=targets,
+                    any_task=True,
+                    progress=advance,
+                    may_lack_channels=True,
+                )
         except RefusedError as refused:
             shown = at_site(refused)
             remedy = shown.remedy or "correct this and check again; no case can be used until then"

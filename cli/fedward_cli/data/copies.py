@@ -106,6 +106,15 @@ def check_copies(folders: Iterable[Path]) -> None:
             raise outdated_copy(sites, origin)
 
 
+def sources_of(folders: Iterable[Path]) -> set[Path]:
+    """Return the data sets from which these folders were copied.
+
+    Raises:
+        InputError: the mark of a copy is damaged.
+    """
+    return {Path(origin.source) for origin in _origins(folders)}
+
+
 def changed_sources(folders: Iterable[Path], out: Path) -> list[Problem]:
     """Return a warning for each data set that has changed since some of these folders were copied from it.
 

@@ -6,23 +6,22 @@ applying to it.
 
 from __future__ import annotations
 
-import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.site_data import reading_threads
+from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.cases import SPLITS
-from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.opening import Dataset, open_dataset, scan_reader
+from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
 from fedward_imaging.datasets.pooled import PooledDataset
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.progress import phase
 from fedward_protocol.datasets.pools import POOL_FILE, Pool, case_key, is_pool, pooled_name
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
@@ -62,15 +61,10 @@ class _Site:
         return [each for each in self.members if each.case not in self.unclassified]
 
 
-_read_sites: dict[bytes, _Site] = {}
-"""The sites that this process has read, by a digest of the settings and of the state of their files."""
-
-
 def members_of(sites: Mapping[str, Path], selection: Selection) -> list[Member]:
     """Return every case that a job with this selection trains, validates or tests on, sorted by site and name.
 
-    The scans are read, because copies and damaged cases affect the split. They are not read a second time as long as
-    a site's files stay the same.
+    The scans are checked, because copies and damaged cases affect the split.
 
     Raises:
         InputError: A site's data set cannot be used.
@@ -158,17 +152,12 @@ def _write(path: Path, text: str) -> None:
 def _read(site: str, folder: Path, selection: Selection) -> _Site:
     if is_pool(folder):
         raise InputError(f"{site}: {folder} is a pool; name the folders of its sites instead")
-    with _as_input_error(f"{site}: {folder}"):
-        dataset = open_dataset(folder.resolve(), selection)
-        files = [*walk(folder.resolve())[0], *(path for case in dataset.folder.cases for path in case.files)]
-        key = hashlib.sha256(ascii((site, selection, list(_versions(files)))).encode()).digest()
-        if key not in _read_sites:
-            _read_sites[key] = _split(site, dataset)
-    return _read_sites[key]
+    with _as_input_error(f"{site}: {folder}"), phase(site):
+        return _split(site, open_dataset(folder.resolve(), selection))
 
 
 def _split(site: str, dataset: Dataset) -> _Site:
-    checked = dataset.check(scan_reader(dataset.channels, lambda _case, _scan: None, reading_threads()))
+    checked = dataset.check(case_reader(dataset.channels, reading_threads()))
     used = checked.used
     if not used:
         raise InputError(f"{site} has no usable case; for details run: fedward data check {dataset.folder.root}")
@@ -181,13 +170,6 @@ def _split(site: str, dataset: Dataset) -> _Site:
         is_flat=used[0].checked.is_flat,
         has_near_copies=bool(checked.near_copies.pairs),
     )
-
-
-def _versions(files: Sequence[Path]) -> Iterator[tuple[str, int, int]]:
-    for path in files:
-        with suppress(OSError):  # a missing file makes its case unusable
-            status = path.stat()
-            yield str(path), status.st_size, status.st_ctime_ns
 
 
 @contextmanager

@@ -19,12 +19,13 @@ from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.cases import TEST as TEST
-from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice
+from fedward_imaging.datasets.cases import Case, Folder, Notice
 from fedward_imaging.datasets.names import normal_name
-from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset, scan_reader
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.subgroups import column_values
+from fedward_imaging.progress import phase
 from fedward_imaging.survey.classes import classes_beside
 from fedward_imaging.survey.site import problems_of
 from fedward_protocol.datasets.classes import class_name
@@ -126,10 +127,6 @@ def split_dataset(
     remove_remnants(out)
     check_empty(out)
     snapshot = take_snapshot(source, out)
-
-    def read(wanted: Folder) -> list[Checked[None]]:
-        return scan_reader(wanted.channels, lambda *_: progress("reading", len(wanted.cases)), threads)(wanted)
-
     try:
         dataset = _open_with_test_cases(source, Selection.for_check(data, targets=wanted_targets(targets)))
         folder = dataset.folder
@@ -140,6 +137,7 @@ def split_dataset(
         own_targets = tuple(name for name in folder.targets if targets or skew or not _is_same(name, by))
         column = _column(source, folder, data, by, own_targets) if by or skew else None
         # Only the voxels show damaged cases, and copies that would put one patient at two sites.
+        read: Reader[None] = recorded_reader(folder.channels, threads, progress=partial(progress, "reading"))
         checked = dataset.check(read)
         cases = _used_cases(source, checked)
         original = read_source(source, folder, layout, classes)
@@ -154,12 +152,17 @@ def split_dataset(
     # A map that only repeats the names of cases would hide the warning about visits of one patient.
     knows_patients = bool(patient_pattern) or any(case.patient for case in folder.cases)
     parts = {}
-    with staged(out) as staging:
+
+    def count_copy() -> None:
+        advance()
+        progress("copying", len(cases))
+
+    with staged(out) as staging, phase("copying the cases", len(cases)) as advance:
         for name, group in groups.items():
             written = group if knows_patients else [replace(case, patient=None) for case in group]
             if classes:
                 classes.write_table(group, Path(staging, name), with_split=name != TEST)
-            names = write_subset(original, written, Path(staging, name), partial(progress, "copying", len(cases)))
+            names = write_subset(original, written, Path(staging, name), count_copy)
             mark_as_copy(Path(staging, name), snapshot)
             if name == TEST and not test:
                 Path(staging, name, OPTIONAL_TEST).touch()

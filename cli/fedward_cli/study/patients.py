@@ -5,6 +5,7 @@ The patient's name is not sent to the cluster.
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
@@ -20,14 +21,16 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import SIMULATED_SITES, Folder, locked, runs_within
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.local.cohorts import earlier_runs, key_file
+from fedward_cli.local.compare.simulated_sites import source_of_sites
 from fedward_cli.local.erasure import SiteFiles
+from fedward_cli.study.checked_records import datasets_with_record, delete_record, local_records
 from fedward_imaging.importing.erasure import copies_in, state_folders
 from fedward_imaging.importing.report import CannotImportError
 from fedward_imaging.importing.state import PSEUDONYM, default_state, open_records
 from fedward_node.gateway.records import uses_of
 from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
-from fedward_protocol.datasets.erasure import Cause
+from fedward_protocol.datasets.erasure import Cause, Content
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.datasets.pools import pooled_folders, pooled_name
 from fedward_protocol.files import digest_file
@@ -74,13 +77,18 @@ class Answer:
             self.lines.append(f"  {'erased' if are_erased else 'held'}: {copy}")
             self.is_known = self.has_copies = True
 
+    def add_record(self, place: object, *, is_erased: bool) -> None:
+        """Add a record of checked cases. It has no names, so it does not show that the patient is known."""
+        self.lines.append(f"  {'erased' if is_erased else 'held'}: {Content.THUMBNAILS}, in {place}")
+        self.has_copies = True
+
     def text(self, *, is_erased: bool) -> list[str]:
         """Return the lines to print: what the search found, its warnings, and what the user has to do next."""
         lines = [*self.lines, *(f"warning: {each}" for each in self.obstacles)]
         if self.is_known and not (self.has_copies or self.obstacles):
             lines.append("No copy of their name, scans, labels or scores was found.")
         if is_erased:
-            lines += _AFTER_ERASURE if self.is_known else ["Nothing was erased."]
+            lines += _AFTER_ERASURE if self.is_known or self.has_copies else ["Nothing was erased."]
         elif self.has_copies:
             lines.append("To erase these copies, add --erase.")
         return [*lines, _CAVEAT]
@@ -108,6 +116,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     try:
         found = ask_for_copies()
         all_states = list(trainer_states(namespace))
+        recorded = datasets_with_record(namespace)
     except ClusterError as error:
         if erase:
             raise
@@ -116,7 +125,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     without_cohort = [state for state in all_states if state.job_uid not in found["cohorts"]]
     with_patient = set(found["jobs"].values())
     datasets = with_patient | {state.dataset for state in without_cohort if state.dataset in only}
-    _check_choice(datasets, only, "data set", erase=erase)
+    _check_choice(datasets | recorded.intersection(only), only, "data set", erase=erase)
     # Nothing records whom a job without a cohort has read, so it counts as having read its whole data set.
     suspected = [state for state in without_cohort if state.dataset in datasets]
     # The gateway also lists the jobs that could not use the patient's scans: their logs name the cases.
@@ -132,6 +141,11 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     answer.add_copies(_by_folder((PurePath("gateway", path), what) for path, what in found["copies"]), are_erased=erase)
     volumes = (f"the trainer's volume and log of {state.job}, whole, with any local layers" for state in idle)
     answer.add_copies(volumes, are_erased=erase)
+    # An inspection also reads the patients whom no job has used.
+    for dataset in sorted(recorded.intersection(only or recorded)):
+        if erase:
+            delete_record(dataset, namespace)
+        answer.add_record(f"the inspection's volume of the data set {dataset}", is_erased=erase)
     answer.lines += [_before_resuming(state, has_cohort=state not in suspected) for state in idle if state.is_paused]
     departed = {use.record.job.uid for use in uses if use.has_left}
     answer.obstacles += [
@@ -206,6 +220,7 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
         for place in places:
             if place.has_patient or place.run is top:
                 place.add_to(answer, top.out, erase=erase)
+    _add_local_records(answer, top, [place for place in places if place.has_patient], erase=erase)
     for run in runs:
         own = [place.uses for place in places if place.run is run]
         if any(each["uses"] and not each["stripped"] for each in own):  # a site that keeps no model
@@ -252,6 +267,21 @@ class _Place:
         may_have_read = self.has_patient or not self.uses["keys"]
         if may_have_read and (unsearched := self._files.of_own_program()):
             answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
+
+
+def _add_local_records(answer: Answer, top: Folder, places: Collection[_Place], *, erase: bool) -> None:
+    """Add the records of the data sets that have the patient to an answer, and with `erase` delete them."""
+    folders = [(place.home, data_folders_of(place.run).get(place.site)) for place in places]
+    data = [pooled_folders(folder).get(home, folder) for home, folder in folders if folder]
+    if data and (source := source_of_sites(top.out)):  # also if the copies have been deleted
+        data.append(source)
+    for record in local_records(data):
+        try:
+            if erase:
+                shutil.rmtree(record)
+            answer.add_record(record, is_erased=erase)
+        except OSError as error:
+            answer.obstacles.append(f"{record} may have a thumbnail of their scans ({error.strerror}); delete it")
 
 
 def _places(run: Folder, name: str, only: Collection[str]) -> Iterator[_Place]:

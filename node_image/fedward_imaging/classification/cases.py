@@ -17,13 +17,13 @@ from fedward_autoconfig.footprint import classification_footprint
 from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import Checked, Folder, T
 from fedward_imaging.datasets.classified_cases import Example, examples_of_job
 from fedward_imaging.datasets.job_cases import Split
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.voxels.checks import check_case, check_each
+from fedward_imaging.datasets.voxels.checks import check_each
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.training.cache import Arrays
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases, preparing_bytes
@@ -38,19 +38,19 @@ Pictures: TypeAlias = Callable[[], torch.Tensor]
 def load_features(
     job: fedward.Job, plan: Plan, threads: int, compute: Callable[[torch.Tensor], Features], store: FeatureStore
 ) -> Split[Example[Features]]:
-    """Read each case once, and keep only its features.
+    """Read each case that the store lacks, and keep only its features.
 
     Raises:
         RefusedError: a data set cannot be used.
     """
     channels = wanted_channels(plan.data)
 
-    def keep(_: Case, scan: Scan) -> Features:
-        return backbone.submit(store.features, pictures_of_scan(scan, plan), compute).result()
+    def keep(scan: Scan) -> Features:
+        return backbone.submit(compute, pictures_of_scan(scan, plan)).result()
 
     def check(folder: Folder) -> list[Checked[Features]]:
         needs = preparing_bytes(folder, plan, classification_footprint)
-        return check_each(folder, lambda at: check_case(folder, folder.cases[at], channels, keep), needs, threads)
+        return check_each(folder, lambda at: store.check(folder, folder.cases[at], channels, keep), needs, threads)
 
     with thread_with_all_cores() as backbone, one_torch_thread():
         split = _load(job.folders, plan, check, is_external=plan.is_external(job.site))

@@ -17,7 +17,7 @@ from fedward_imaging.classification.logistic import log_probabilities
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.classified_cases import examples_of_job
-from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.samples import evenly
@@ -63,7 +63,7 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     """
     device, threads = prepare_device()
     dataset = open_dataset(data, Selection.for_job(plan))
-    split = examples_of_job(dataset.check(scan_reader(dataset.channels, lambda case, _: case, threads)))
+    split = examples_of_job(dataset.check(case_reader(dataset.channels, threads)))
     classifier = load_classifier(plan, model).to(device)
     counts = logit_counts(plan.data)
 

@@ -1,26 +1,24 @@
-"""Keep the features of pictures on disk, so that a restarted trainer does not compute them again."""
+"""Keep the features of a job's cases on disk, so that a restarted trainer neither decodes nor computes them again."""
 
 from __future__ import annotations
 
 import hashlib
-import logging
-import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-import numpy as np
 import torch
-from numpy.typing import NDArray
 
-_log = logging.getLogger(__name__)
+from fedward_imaging.datasets.cases import Case, Checked, Folder
+from fedward_imaging.datasets.record.encoding import FloatArray
+from fedward_imaging.datasets.record.entries import Record
+from fedward_imaging.datasets.record.store import Key, Store
+from fedward_imaging.datasets.voxels.recorded_checks import Measure, RecordedCase
+from fedward_imaging.datasets.voxels.scans import Scan
 
 
 class FeatureStore:
-    """An on-disk cache of the features that a network has computed from each case's images.
-
-    The key is a hash of the images, so no case or patient name is stored. If the file is damaged or the disk is full,
-    the features are computed without being cached. Use the store from one thread at a time.
+    """A trainer's own record of checked cases, with the features that a network has computed from each.
 
     Args:
         path: the file.
@@ -28,54 +26,34 @@ class FeatureStore:
     """
 
     def __init__(self, path: Path, network: bytes) -> None:
-        self._path = path
+        with suppress(OSError):
+            path.parent.mkdir(parents=True, exist_ok=True)
+        self._store = Store(path)
+        self._record = Record(self._store)
         self._network = network
         self._used: set[bytes] = set()
-        self._database: sqlite3.Connection | None = None
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            self._database = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
-            self._database.execute("PRAGMA synchronous = OFF")
-            self._database.execute("PRAGMA secure_delete = ON")
-            self._database.execute("CREATE TABLE IF NOT EXISTS features (key BLOB PRIMARY KEY, value, checksum)")
-        except (OSError, sqlite3.Error) as error:
-            self._give_up(error)
 
-    def features(
-        self, pictures: torch.Tensor, compute: Callable[[torch.Tensor], NDArray[np.float32]]
-    ) -> NDArray[np.float32]:
-        """Return the stored features of a case's pictures, or compute and store them."""
-        key = hashlib.sha256(self._network + pictures.numpy().tobytes()).digest()
-        self._used.add(key)
-        for value, checksum in self._execute("SELECT value, checksum FROM features WHERE key = ?", key):
-            if hashlib.sha256(value).digest() == checksum:
-                return np.frombuffer(value, np.float32)
-        features = compute(pictures)
-        value = features.tobytes()
-        self._execute("REPLACE INTO features VALUES (?, ?, ?)", key, value, hashlib.sha256(value).digest())
+    def check(
+        self, folder: Folder, case: Case, channels: Sequence[str], compute: Callable[[Scan], FloatArray]
+    ) -> Checked[FloatArray]:
+        """Return a checked case with its features. Its files are read only if they are new or have changed."""
+        recorded = RecordedCase(self._record, folder, case, channels, Measure(FloatArray, self._network, compute))
+        if recorded.key:
+            self._used.add(recorded.key.subject)
+        return recorded.check()
+
+    def features(self, pictures: torch.Tensor, compute: Callable[[torch.Tensor], FloatArray]) -> FloatArray:
+        """Return the features of decoded pictures. This is kept for programs written for earlier releases."""
+        key = Key(hashlib.sha256(self._network + pictures.numpy().tobytes()).digest())
+        self._used.add(key.subject)
+        features = self._record.once(key, FloatArray, lambda: compute(pictures))
+        self._store.save()
         return features
 
     def drop_unused(self) -> None:
         """Delete the features of cases that have left the data set, such as those of patients who opted out."""
-        for (key,) in self._execute("SELECT key FROM features"):
-            if key not in self._used:
-                self._execute("DELETE FROM features WHERE key = ?", key)
+        self._store.keep_only(self._used)
 
     def delete(self) -> None:
         """Delete the file."""
-        if self._database:
-            self._database.close()
-        self._database = None
-        with suppress(OSError):
-            self._path.unlink(missing_ok=True)
-
-    def _execute(self, statement: str, *values: bytes) -> list[tuple[bytes, ...]]:
-        try:
-            return self._database.execute(statement, values).fetchall() if self._database else []
-        except sqlite3.Error as error:
-            self._give_up(error)
-            return []
-
-    def _give_up(self, error: Exception) -> None:
-        _log.warning("features are not kept on disk, so a restart computes them again: %s", error)
-        self.delete()
+        self._store.delete()

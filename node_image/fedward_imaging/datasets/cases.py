@@ -72,8 +72,8 @@ class Strays(NamedTuple):
     """
 
     pixels: int = 0
-    shades: Sequence[str] = ()
-    numbers: Sequence[int] = ()
+    shades: tuple[str, ...] = ()
+    numbers: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

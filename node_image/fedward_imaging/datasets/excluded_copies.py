@@ -1,6 +1,6 @@
 """Recognise the copies of cases that are set aside, or whose patient has opted out.
 
-Excluded cases are opened here only to compute their hashes. Nothing else of them is kept.
+Excluded cases are opened here only to compute their hashes. Those of an opted-out scan stay in memory.
 """
 
 from __future__ import annotations
@@ -12,8 +12,15 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder
-from fedward_imaging.datasets.voxels.checks import check_case, image_digest_of
+from fedward_imaging.datasets.record.entries import (
+    Record,
+    open_record,
+    record_in_memory,
+)
+from fedward_imaging.datasets.voxels.checks import image_digest_of
+from fedward_imaging.datasets.voxels.recorded_checks import RecordedCase, key_of_case
 from fedward_imaging.io.reading import companions
+from fedward_imaging.progress import phase
 
 _SAMPLE_BYTES = 1 << 14
 
@@ -38,34 +45,63 @@ class Originals:
         files = [path for case in (*self._opted_out, *self._set_aside) for path in case.image_files]
         if not files:
             return []
-        samples = set(filter(None, map(_sample, files)))
-        return [self._read(case) for case in cases if not samples.isdisjoint(map(_sample, case.image_files))]
+        sizes = {size for size, _ in filter(None, map(_voxel_file, files))}
+        samples = {record_in_memory().about_file(path, bytes, _sample) for path in files} - {None}
+
+        def is_similar(image: Path) -> bool:
+            size, _ = _voxel_file(image) or (None, None)
+            return size in sizes and record.about_file(image, bytes, _sample) in samples
+
+        with open_record(self._folder.root) as record:
+            return [
+                self._read(record, case, self._channels) for case in cases if any(map(is_similar, case.image_files))
+            ]
 
     def copies_among(self, checked: Sequence[Checked[Any]]) -> tuple[set[str], set[str]]:
         """Return the names of the copies of opted-out scans, and those of the copies of cases that are set aside."""
         sound = [each for each in checked if each.image_digest]
-        if not sound:
+        if not (sound and (self._opted_out or self._set_aside)):
             return set(), set()
         # A hash depends on the order of the channels. Jobs read them in their own order, and checks in the folder's.
         orders = {self._channels, self._folder.in_own_order(self._channels)}
-        scans = {image_digest_of(case, order) for case in self._opted_out for order in orders}
-        aside = (self._read(case, order) for case in self._set_aside for order in orders)
+        scans = set()
+        aside: list[Checked[None]] = []
+        total = len(self._opted_out) + len(self._set_aside)
+        with phase("looking for copies of excluded cases", total) as advance, open_record(self._folder.root) as record:
+            for case in self._opted_out:
+                scans |= {self._image_digest(case, order) for order in orders}
+                advance()
+            for case in self._set_aside:
+                own = record_in_memory(self._folder.root) if case in self._opted_out else record
+                aside += (self._read(own, case, order) for order in orders)
+                advance()
         contents = {(each.image_digest, each.label_digest) for each in aside}
         return (
             {each.case.name for each in sound if each.image_digest in scans},
             {each.case.name for each in sound if (each.image_digest, each.label_digest) in contents},
         )
 
-    def _read(self, case: Case, channels: Sequence[str] = ()) -> Checked[None]:
-        return check_case(self._folder, case, channels or self._channels, lambda _, __: None)
+    def _read(self, record: Record, case: Case, channels: Sequence[str]) -> Checked[None]:
+        return RecordedCase[None](record, self._folder, case, channels).check()
+
+    def _image_digest(self, case: Case, channels: Sequence[str]) -> str | None:
+        key = key_of_case(self._folder, case, channels)
+        return record_in_memory().once(key, str, lambda: image_digest_of(case, channels))
 
 
-def _sample(image: Path) -> tuple[int, bytes] | None:
-    """Return the size of the file with an image's voxels, and a hash of its middle; None if it cannot be read."""
+def _voxel_file(image: Path) -> tuple[int, Path] | None:
+    """Return the size and the path of the file with an image's voxels; None if there is none."""
     with suppress(OSError):
         if image.is_file():
-            size, path = max((each.stat().st_size, each) for each in (image, *companions(image)))
-            with path.open("rb") as file:
-                file.seek(size // 2)
-                return size, hashlib.sha256(file.read(_SAMPLE_BYTES)).digest()
+            return max((each.stat().st_size, each) for each in (image, *companions(image)))
+    return None
+
+
+def _sample(image: Path) -> bytes | None:
+    """Return a hash of the size and the middle of the file with an image's voxels; None if it cannot be read."""
+    if found := _voxel_file(image):
+        size, path = found
+        with suppress(OSError), path.open("rb") as file:
+            file.seek(size // 2)
+            return hashlib.sha256(size.to_bytes(8) + file.read(_SAMPLE_BYTES)).digest()
     return None

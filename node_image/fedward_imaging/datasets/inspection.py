@@ -7,7 +7,7 @@ import warnings
 from pathlib import Path
 
 from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem
 from fedward_protocol.reasons import RefusedError
@@ -40,7 +40,7 @@ def _count_cases(root: Path, layout: str) -> Inspection:
     dataset = open_dataset(root, Selection.for_check(layout=layout))
     if all(each.exclusion for each in dataset.declared()):
         return _without_reading(0, dataset.folder.unopened)
-    return dataset.check(scan_reader(dataset.channels, lambda _, __: None)).counts()
+    return dataset.check(case_reader(dataset.channels)).counts()
 
 
 def _without_reading(cases: int, unopened: int) -> Inspection:

@@ -25,6 +25,9 @@ from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.excluded_copies import Originals
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
 from fedward_imaging.datasets.near_copies.cases import NearCopies
+from fedward_imaging.datasets.record.entries import (
+    open_record,
+)
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.declared import with_fault_as_notice
 from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
@@ -35,7 +38,9 @@ from fedward_imaging.datasets.splits.split import declared_splits, shared_lots, 
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_imaging.datasets.unread.search import Unread, find_unread, misnamed_description
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
+from fedward_imaging.datasets.voxels.recorded_checks import Measure, check_changed
 from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_imaging.progress import phase
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.notices import NoticeCode
@@ -102,7 +107,9 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
         from fedward_imaging.datasets.pooled import open_pool  # it opens its sites with this module
 
         return open_pool(root, selection)
-    return Dataset(find_folder(root, selection), selection)
+    found = find_folder(root, selection)
+    with phase("finding the patients"):
+        return Dataset(found, selection)
 
 
 def find_folder(root: Path, selection: Selection) -> Folder:
@@ -112,7 +119,8 @@ def find_folder(root: Path, selection: Selection) -> Folder:
         RefusedError: as `open_dataset`.
     """
     try:
-        found = _find(root, selection)
+        with phase("finding the cases"), open_record(root):
+            found = _find(root, selection)
     except RefusedError as refused:
         # The reason stays, so that a program can still use a folder that only it can read.
         check_file_names(root, refused.reason)
@@ -150,6 +158,26 @@ def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], thread
     return lambda folder: with_common_dimensions(check(folder, channels, keep, threads))
 
 
+def recorded_reader(
+    channels: Sequence[str],
+    threads: int = 1,
+    measure: Measure[T] | None = None,
+    progress: Callable[[int], None] | None = None,
+) -> Reader[T]:
+    """Return a reader like `scan_reader` that decodes only the cases which the data set's record lacks.
+
+    It keeps the value of `measure`, if any. `progress` is called with the number of all cases after each one.
+    """
+    report = progress or (lambda _: None)
+    return lambda folder: with_common_dimensions(check_changed(folder, channels, threads, measure, report))
+
+
+def case_reader(channels: Sequence[str], threads: int = 1) -> Reader[Case]:
+    """Return a `recorded_reader` that keeps each usable case itself, for a caller that reads a few of them later."""
+    read: Reader[Case] = recorded_reader(channels, threads)
+    return lambda folder: [replace(each, kept=each.case) if each.is_usable else each for each in read(folder)]
+
+
 class Dataset:
     """A data set whose patients, opt-outs and exclusions are known, but whose scans have not been read yet.
 
@@ -182,6 +210,7 @@ class Dataset:
         self._originals = self._excluded_originals()
         others = (case for case, _ in self._without_opt_outs() if case.name not in self.set_aside)
         self.exclude_copies(self._originals.with_similar_files(others))
+        self._erase_departed()
 
     def declared(self) -> list[DeclaredCase]:
         """Return every case with its patient, its declared split and any reason to exclude it.
@@ -283,6 +312,8 @@ class Dataset:
         others = self._without_opt_outs()
         patients = {patient for case, patient in others if case.name in of_opted_out}
         self._copies |= {case.name: Exclusion.OPTED_OUT for case, patient in others if patient in patients}
+        if of_opted_out:
+            self._erase_departed()
 
     def notices_about(self, checked: Sequence[Checked[Any]]) -> list[Notice]:
         """Return the warnings about the files, the patients and the split, once the cases have been checked."""
@@ -292,7 +323,7 @@ class Dataset:
         """Give each checked case its final patient and split."""
         data = self.selection.data
         patients = case_patients(self.folder, data, checked)
-        near_copies = NearCopies.among(checked, patients)
+        near_copies = NearCopies.among(checked, patients, self._root)
         groups = near_copies.groups() if self.selection.joins_near_copies else []
         drawn_with = shared_lots(self.folder, data, patients, groups)
         if self.selection.is_external:
@@ -300,6 +331,17 @@ class Dataset:
         else:
             splits = split_cases(self.folder, checked, data, self.selection.seed, drawn_with)
         return CheckedDataset(self, list(map(PlacedCase, checked, patients, splits)), near_copies, drawn_with)
+
+    def _erase_departed(self) -> None:
+        """Erase from the record the files that are gone, and those of the patients who have opted out."""
+        staying = (
+            case for case, _ in self._without_opt_outs() if self._copies.get(case.name) is not Exclusion.OPTED_OUT
+        )
+        files = [path for case in staying for path in case.files]
+        if not self.opt_outs.verdicts:  # otherwise a file that only another task reads may be such a patient's
+            files += self.folder.unused
+        with open_record(self._root) as record:
+            record.keep_only(files)
 
     def _test_scans(self) -> list[tuple[Case, str]]:
         """Return the test scans that dataset.json lists and that are not in `folder.cases`, each with its patient."""

@@ -5,9 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_imaging.datasets.near_copies.cases import NearCopies
-from fedward_imaging.datasets.near_copies.search import find_near_copies
-from fedward_imaging.datasets.opening import scan_reader
+from fedward_imaging.datasets.near_copies.cases import NearCopies, search_once
+from fedward_imaging.datasets.opening import case_reader
 from fedward_imaging.programs.declarations import open_if_known
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -20,10 +19,10 @@ def search_folder(root: Path, data: Data, threads: int) -> NearCopies:
     """
     with suppress(RefusedError):  # the trainer reports whatever concerns the program
         if dataset := open_if_known(root, data.with_known_format()):
-            checked = dataset.check(scan_reader(dataset.channels, lambda _case, _scan: None, threads))
+            checked = dataset.check(case_reader(dataset.channels, threads))
             declared = [each.patient for each in dataset.declared()[: len(checked.cases)]]
             if declared == [each.patient for each in checked.cases]:
                 return checked.near_copies
             signatures = [each.checked.signature for each in checked.cases]
-            return NearCopies(dataset.folder.cases, signatures, find_near_copies(signatures, declared))
+            return NearCopies(dataset.folder.cases, signatures, search_once(root, signatures, declared), root)
     return NearCopies()

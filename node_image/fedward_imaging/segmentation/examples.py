@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.names import wanted_channels
-from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.scans import read_case
@@ -44,15 +44,15 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     """
     device, threads = prepare_device()
     dataset = open_dataset(data, Selection.for_job(plan))
-    split = cases_of_job(dataset.check(scan_reader(dataset.channels, lambda case, _: (dataset.folder, case), threads)))
+    split = cases_of_job(dataset.check(case_reader(dataset.channels, threads)))
     cases = split.validation[:count]
     network = load_network(plan, model).to(device)
     arrays: dict[str, NDArray[np.generic]] = {
         "labels": np.array([f"case {number}" for number in range(1, len(cases) + 1)]),
         "regions": np.array(region_names(plan.data)),
     }
-    for index, (folder, case) in enumerate(cases):
-        arrays |= {f"{name}_{index}": values for name, values in _example(network, folder, case, plan).items()}
+    for index, case in enumerate(cases):
+        arrays |= {f"{name}_{index}": values for name, values in _example(network, dataset.folder, case, plan).items()}
     with replacing(out) as file:
         np.savez_compressed(file, **arrays)  # type: ignore[arg-type]
 

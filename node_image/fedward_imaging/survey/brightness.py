@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import combinations
+from typing import TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_imaging.datasets.record.encoding import FloatArray
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.comparison import Difference
 from fedward_protocol.datasets.notices import NoticeCode
@@ -21,7 +23,7 @@ _CELLS = 8
 _OPPOSITE = -0.6
 """Below this correlation of two sites' patterns, one is the other's negative. By chance it is 0 ± 0.13."""
 
-Pattern = NDArray[np.float32]
+Pattern: TypeAlias = FloatArray
 
 
 def pattern_of(scan: Scan) -> Pattern | None:

@@ -10,6 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy import special
 
+from fedward_imaging.datasets.record.encoding import ByteArray
+
 _PICTURE_GRID = (32, 32, 1)
 _VOLUME_GRID = (20, 20, 20)
 _SAMPLES_IN_CELL = 4
@@ -28,8 +30,8 @@ _Maps = NDArray[np.float32]
 class Edges:
     """The strength of the edges in a scan and in its labels, on a coarse grid."""
 
-    scan: NDArray[np.uint8]
-    labels: NDArray[np.uint8]
+    scan: ByteArray
+    labels: ByteArray
 
 
 def measure_edges(image: NDArray[np.float32], foreground: NDArray[np.bool_]) -> Edges:

@@ -13,6 +13,7 @@ from scipy import ndimage
 from fedward_imaging.boxes import Box
 from fedward_imaging.components import components
 from fedward_imaging.datasets.cases import MOST_LABELS
+from fedward_imaging.datasets.record.encoding import FloatArray
 from fedward_imaging.datasets.voxels.contacts import have_overlap
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.survey.copied_channels import equal_channels
@@ -54,7 +55,7 @@ class Distribution:
 
     mean: float
     variance: float
-    quantiles: NDArray[np.float32]
+    quantiles: FloatArray
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,9 +105,9 @@ class Measurement:
     nonzero_fraction: float
     channels: tuple[Channel, ...]
     overlapping: bool
-    voxels: NDArray[np.float32]
-    centres: NDArray[np.float32]
-    spreads: NDArray[np.float32]
+    voxels: FloatArray
+    centres: FloatArray
+    spreads: FloatArray
     shapes: tuple[Shape | None, ...] = ()
     drawings: Mapping[str, Drawing] = field(default_factory=dict)
     edges: Edges | None = None
@@ -152,6 +153,19 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
         equal_channels=equal_channels(scan.image),
         has_gaps=scan.slices is not None and scan.slices.has_gaps,
     )
+
+
+def with_fewer_quantiles(measurement: Measurement, quantiles: int) -> Measurement:
+    """Return a measurement that keeps only so many quantiles of each intensity distribution."""
+
+    def thinned(distribution: Distribution) -> Distribution:
+        return replace(distribution, quantiles=_quantiles(distribution.quantiles, quantiles))
+
+    channels = (
+        Channel(each.scale, thinned(each.whole), thinned(each.labelled) if each.labelled else None)
+        for each in measurement.channels
+    )
+    return replace(measurement, channels=tuple(channels))
 
 
 def mask_of(scan: Scan, labels: Iterable[str]) -> NDArray[np.bool_]:
@@ -250,9 +264,13 @@ def _sample(values: NDArray[np.float32]) -> NDArray[np.float32]:
 
 
 def _distribution(ordered: NDArray[np.float32], quantiles: int) -> Distribution:
-    ranks = (np.arange(quantiles) + 0.5) * ordered.size / quantiles
     exact = ordered.astype(np.float64)
-    return Distribution(float(exact.mean()), float(exact.var()), ordered[ranks.astype(int)])
+    return Distribution(float(exact.mean()), float(exact.var()), _quantiles(ordered, quantiles))
+
+
+def _quantiles(ordered: NDArray[np.float32], count: int) -> NDArray[np.float32]:
+    ranks = (np.arange(count) + 0.5) * ordered.size / count
+    return ordered[ranks.astype(int)]
 
 
 def scale_of(values: NDArray[np.float32]) -> Scale:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
 from pydantic import ValidationError
@@ -23,10 +23,14 @@ from fedward_imaging.datasets.incomplete import (
 from fedward_imaging.datasets.inspection import count_files
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.near_copies.cases import NearCopies
-from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.opening import open_dataset, recorded_reader
+from fedward_imaging.datasets.record.entries import (
+    open_record,
+)
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.patients import has_declared_patient
+from fedward_imaging.datasets.voxels.recorded_checks import Measure
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
 from fedward_imaging.survey.classes import (
@@ -39,7 +43,7 @@ from fedward_imaging.survey.classes import (
     shareable_targets,
     without_rare_findings,
 )
-from fedward_imaging.survey.measurements import Measurement, measure
+from fedward_imaging.survey.measurements import Measurement, measure, with_fewer_quantiles
 from fedward_imaging.survey.plausibility import implausible
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
 from fedward_protocol.datasets.classes import Wanted
@@ -59,6 +63,8 @@ _QUANTILES = 200_000
 """The number of intensity quantiles kept per channel for all cases together, divided equally among the cases."""
 _FEWEST_QUANTILES = 200
 _MOST_QUANTILES = 2000
+
+_Measured: TypeAlias = tuple[Measurement, Pattern | None]
 
 _REMEDIES: dict[str, str] = {
     Problem.LABEL_MISSING: "Add the label map, or move the case out of the data set.",
@@ -127,7 +133,7 @@ def survey(
     may_lack_channels: bool = False,
     joins_near_copies: bool = True,
 ) -> Survey:
-    """Read every case once, unless its patient has opted out.
+    """Check and measure every case, unless its patient has opted out. Only new and changed cases are read.
 
     Memory holds the scans that fit the memory budget, at most one for each thread, and a few kilobytes for each case.
 
@@ -142,7 +148,7 @@ def survey(
         task: the task for which the labels are read; by default the one that a job with these targets has.
         any_task: without `targets`, survey a folder that has no masks for classification, and also count the classes
             of one that has.
-        progress: called with the number of all cases after each one that was measured.
+        progress: called with the number of all cases after each one.
         may_lack_channels: a case with masks is usable although it lacks a channel.
         joins_near_copies: as in `Selection`; false for a private job.
 
@@ -169,16 +175,7 @@ def survey(
     folder = dataset.folder
     channels = folder.in_own_order(dataset.channels)
     labels = _labels_to_learn(folder, data)
-    quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
-
-    def keep(_: Case, scan: Scan) -> tuple[Measurement, Pattern | None]:
-        scan = replace(scan, legend=folder.in_own_spelling(scan.legend))
-        measurement = measure(scan, list(folder.label_values), labels, quantiles)
-        if progress:
-            progress(len(folder.cases))
-        return measurement, pattern_of(scan)
-
-    checked = dataset.check(scan_reader(channels, keep, threads))
+    checked = dataset.check(recorded_reader(channels, threads, _measure_for(folder, labels), progress))
     used = [
         (each.case, each.patient, each.checked.kept)
         for each in checked.used
@@ -230,6 +227,24 @@ def survey(
     )
 
 
+def _measure_for(folder: Folder, labels: Sequence[str]) -> Measure[_Measured]:
+    """Return how each scan is measured. What is recorded does not depend on the number of cases."""
+    located = list(folder.label_values)
+    quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
+    spellings = {name for origin in folder.origins.values() for name in origin.folder.labels}
+    has_synonyms = len(set(map(label_name, spellings))) < len(spellings)
+
+    def compute(scan: Scan) -> _Measured:
+        scan = replace(scan, legend=folder.in_own_spelling(scan.legend))
+        return measure(scan, located, labels, _MOST_QUANTILES), pattern_of(scan)
+
+    def reduce(measured: _Measured) -> _Measured:
+        measurement, pattern = measured
+        return with_fewer_quantiles(measurement, quantiles), pattern
+
+    return Measure(_Measured, ("survey", located, list(labels), has_synonyms), compute, reduce)
+
+
 def _is_repeated(notice: Notice, earlier: Sequence[Notice]) -> bool:
     return any(each.code == notice.code and set(each.cases) >= set(notice.cases) for each in earlier)
 
@@ -246,7 +261,8 @@ def _unread_annotations(root: Path) -> tuple[Notice, ...]:
 
 def _classes_beside(root: Path, layout: str) -> Folder | None:
     try:
-        return classes_beside(root, layout)
+        with open_record(root):
+            return classes_beside(root, layout)
     except RefusedError:
         return None  # the table may serve another purpose, such as naming the values of the masks
 

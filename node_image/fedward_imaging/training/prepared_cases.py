@@ -5,9 +5,6 @@ MONAI's data sets would read every case a second time.
 
 from __future__ import annotations
 
-import base64
-import hashlib
-import importlib.metadata
 import logging
 import math
 from collections.abc import Callable, Sequence
@@ -17,16 +14,16 @@ from pathlib import Path
 from typing import Any, Generic, cast
 
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
-from fedward_imaging.datasets.cases import Case, Checked, Folder, Strays, T
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.record.encoding import decode, encode
+from fedward_imaging.datasets.record.versions import digest_of
 from fedward_imaging.datasets.voxels.checks import check_case, check_each
+from fedward_imaging.datasets.voxels.recorded_checks import Facts, key_of_case
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
-from fedward_imaging.io.formats import DETACHED, ending_of
-from fedward_imaging.io.reading import companions
 from fedward_imaging.memory import memory_limit, memory_within_limit
 from fedward_imaging.training.cache import Arrays, Cache, is_cached
 from fedward_imaging.training.threads import one_torch_thread
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -145,14 +142,16 @@ class PreparedCases(Generic[T]):
         """Check and prepare a case, or take it from the cache. With a `key` of None, it is not cached."""
         if key and (found := self._cache.find(key)):
             stored, facts = found
-            return _recalled(case, facts, self._wrap(CaseReader(stored), stored()))
+            recalled: Facts = decode(Facts, facts["checked"])
+            return recalled.as_checked(case, self._wrap(CaseReader(stored), stored()))
         home = folder.home_of(case)
         checked: Checked[Any] = check_case(folder, case, self._channels, lambda _, scan: self._prepare(home, scan))
         if checked.kept is None:
             return checked
         reader = CaseReader(partial(self._prepare_again, folder, case), nbytes)
         if key is not None:
-            if read := self._cache.keep(checked.kept, key, _facts(checked)):
+            facts = {"checked": encode(Facts, Facts.of(folder, checked)).decode()}
+            if read := self._cache.keep(checked.kept, key, facts):
                 reader = CaseReader(read)
             else:
                 self._uncached.append(case)
@@ -170,49 +169,6 @@ class PreparedCases(Generic[T]):
         # A researcher's own code may load several times or in several processes, which would delete each other's files.
         if not (self._cache.is_lasting and self._plan.model.is_built_in):
             return [""] * len(cases)
-        job = (importlib.metadata.version("fedward"), self._plan.digest())
-        return [_key((*job, *_label_settings(folder.home_of(case))), case) for case in cases]
-
-
-def _label_settings(folder: Folder) -> tuple[object, ...]:
-    return sorted((name, sorted(values)) for name, values in folder.labels.items()), sorted(folder.undrawn)
-
-
-def _key(settings: object, case: Case) -> str:
-    try:
-        if any(ending_of(path.name) in DETACHED and not companions(path) for path in case.files):
-            return ""  # the voxels are in a list or a pattern of files, whose changes would go unnoticed
-        files = [each.stat() for path in case.files for each in (path, *companions(path))]
-    except OSError:
-        return ""
-    # Unlike the time of modification, that of the last change cannot be set back by a copy.
-    versions = [(each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in files]
-    # Every field counts, also one that is added later, except those that only place the case in a split or a table.
-    as_read = replace(case, patient=None, side=None, aliases=(), lines=(), table=None)
-    return hashlib.sha256(ascii((settings, as_read, versions)).encode()).hexdigest()
-
-
-def _facts(checked: Checked[Any]) -> dict[str, Any]:
-    return {
-        "values": sorted(checked.values or ()),
-        "findings": sorted(checked.findings),
-        "image": checked.image_digest,
-        "label": checked.label_digest,
-        "isFlat": checked.is_flat,
-        "strays": checked.strays,
-        "signature": base64.b64encode(checked.signature).decode(),
-    }
-
-
-def _recalled(case: Case, facts: dict[str, Any], kept: T) -> Checked[T]:
-    return Checked(
-        case,
-        values=frozenset(facts["values"]),
-        kept=kept,
-        findings=frozenset(map(NoticeCode, facts["findings"])),
-        image_digest=facts["image"],
-        label_digest=facts["label"],
-        is_flat=facts["isFlat"],
-        strays=Strays(*facts["strays"]),
-        signature=base64.b64decode(facts["signature"]),
-    )
+        job = self._plan.digest()
+        keys = ((case.name, key_of_case(folder, case, self._channels)) for case in cases)
+        return [digest_of(job, name, key).hex() if key else "" for name, key in keys]

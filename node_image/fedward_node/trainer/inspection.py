@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.progress import Position, ProgressLines
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import (
     LONGEST_OPT_OUT_MESSAGE,
@@ -28,6 +31,38 @@ from fedward_protocol.reasons import RefusedError
 
 _OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
 """The notices about opt-outs. They are left out of the report's warnings, which a policy can share with the hub."""
+_LONGEST_STANDSTILL_S = 4 * 3600
+
+
+class InspectionWatcher:
+    """A watcher, to be called once a second, that logs an inspection's progress and ends one that stands still.
+
+    Args:
+        end: ends the process, whose other threads may hang in the storage.
+    """
+
+    def __init__(self, write: Callable[[str], object], end: Callable[[], object]) -> None:
+        self._lines = ProgressLines(write)
+        self._write = write
+        self._end = end
+        self._last: Position | None = None
+        self._still_s = 0
+
+    def __call__(self, now: Position | None) -> None:
+        self._lines(now)
+        self._still_s = self._still_s + 1 if now == self._last else 0
+        self._last = now
+        if self._still_s == _LONGEST_STANDSTILL_S:
+            self._write("the inspection has made no progress for four hours; check the data set's storage")
+            self._end()
+
+
+def end_as_unreadable(out: Path, code: int) -> None:
+    """Report to `out` that the data set cannot be read, and end this process at once with an exit code."""
+    try:
+        out.write_text(Inspection(obstacle=Obstacle.DATASET_UNREADABLE).write())
+    finally:
+        os._exit(code)
 
 
 def write_report(data: Path, layout: str, out: Path) -> Inspection:
@@ -61,7 +96,9 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
         return Report(inspect(data, layout))
     try:
         min_cases = max(int(os.environ[MIN_CASES_VARIABLE]), 1)
-        found = survey(data, layout=layout, min_cases=min_cases, any_task=True, may_lack_channels=True)
+        found = survey(
+            data, layout=layout, threads=reading_threads(), min_cases=min_cases, any_task=True, may_lack_channels=True
+        )
     except RefusedError:
         return Report(inspect(data, layout))  # with the obstacle
     warnings: Counter[str] = Counter()

@@ -19,6 +19,7 @@ from fedward.__main__ import FAILURE
 from fedward.client import VARIABLE, Job
 from fedward.crash_place import read_place
 from fedward_protocol.crashes import CrashedError
+from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -119,7 +120,9 @@ def program_environment(job: Path) -> dict[str, str]:
 
     The variables that torchrun sets are removed.
     """
-    return {name: value for name, value in os.environ.items() if name not in _OF_TORCHRUN} | {VARIABLE: str(job)}
+    inherited = {name: value for name, value in os.environ.items() if name not in _OF_TORCHRUN}
+    # A program may change how scans are read, and what it derives from them belongs into its job's state.
+    return inherited | {VARIABLE: str(job), RECORD_VARIABLE: NO_RECORD}
 
 
 def _create_first_model(plan: Plan, output: Path, weights: Path | None, rank: Mapping[str, str]) -> None:

@@ -16,6 +16,7 @@ from typing import get_args
 
 from pydantic import ValidationError
 
+from fedward_imaging.progress import watched
 from fedward_imaging.training.openmp import limit_spinning
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
@@ -65,9 +66,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(chosen: argparse.Namespace) -> int:
     # torch and MONAI take seconds to import, so a subcommand that needs them imports them itself.
     if chosen.command == "inspect":
-        from fedward_node.trainer.inspection import write_report
+        from fedward_node.trainer.inspection import InspectionWatcher, end_as_unreadable, write_report
 
-        found = write_report(chosen.data, chosen.format, chosen.report)
+        with watched(InspectionWatcher(_log.info, lambda: end_as_unreadable(chosen.report, EXIT_REFUSED))):
+            found = write_report(chosen.data, chosen.format, chosen.report)
         sys.stdout.write(found.summary() + "\n")
         return EXIT_REFUSED if found.obstacle else 0
     if chosen.command == "gpu":

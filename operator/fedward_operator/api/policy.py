@@ -287,7 +287,7 @@ class StateVolume(Resource):
 
     # No default: the API server would add it to stored policies, which an operator that is not upgraded yet refuses.
     enabled: bool | None = Field(
-        None, description="If false, no trainer gets a claim, and jobs with model.local are rejected"
+        None, description="If false, no trainer or inspection gets a claim, and jobs with model.local are rejected"
     )
     size: Quantity = Field("5Gi", description="Size of the claim; prepared cases take half of it at most")
     storage_class_name: ConfigMapName | None = Field(None, description="StorageClass")

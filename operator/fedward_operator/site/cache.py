@@ -18,10 +18,12 @@ from fedward_operator.site.isolation import DataPod, NetworkPolicyView, view_net
 from fedward_operator.site.views import (
     OwnedView,
     PolicyView,
+    RecordClaimView,
     SiteJobView,
     view_inspection_pod,
     view_owned,
     view_policy,
+    view_record_claim,
     view_site_job,
 )
 
@@ -99,6 +101,7 @@ class SiteCaches:
         self.tokens: Cache[OwnedView] = Cache(view_owned, owner_changed)
         self.claims: Cache[OwnedView] = Cache(view_owned, owner_changed)
         self.inspections: Cache[pods.JobView] = Cache(pods.view_job, lambda *_: self.queue_policies())
+        self.record_claims: Cache[RecordClaimView] = Cache(view_record_claim, lambda *_: self.queue_policies())
         self.inspection_pods: Cache[PodView] = Cache(
             view_inspection_pod, lambda *_: self.queue_policies(), lambda pod: pod.owner
         )
@@ -147,6 +150,7 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
     "pods": (kinds.POD, {"labelSelector": f"{LABEL_COMPONENT}=trainer"}),
     "inspections": (kinds.JOB, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
     "inspection_pods": (kinds.POD, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
+    "record_claims": (kinds.CLAIM, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
     "tokens": (kinds.SECRET, {"labelSelector": LABEL_SITE_JOB}),
     "claims": (kinds.CLAIM, {"labelSelector": LABEL_SITE_JOB}),
     "network_policies": (kinds.NETWORK_POLICY, {}),

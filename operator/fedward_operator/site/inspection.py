@@ -12,7 +12,7 @@ from typing import cast
 
 from pydantic import ValidationError
 
-from fedward_operator import conditions, reasons
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.api import deprecated
 from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec, SitePolicyStatus
 from fedward_operator.api.typed_dicts import SitePolicyStatusDict
@@ -25,6 +25,7 @@ from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.decide import RETRY_REFUSED_S
 from fedward_operator.site.isolation import INSPECTION
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
+from fedward_operator.site.record_claims import ClaimDecision, claim_name, decide_claims
 from fedward_operator.site.sharing import hold_statistics, shared_of, within_terms
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_operator.waiting import PATIENCE, Cause, cause_of
@@ -35,6 +36,8 @@ _log = logging.getLogger(__name__)
 _REPEAT, _RETRY = timedelta(days=1), timedelta(hours=1)
 _REPORT_WITHIN = timedelta(seconds=30)
 """How long to wait for a report after an inspection's Job has ended: the pod's status may arrive later."""
+_START_WITHIN = timedelta(hours=4)
+"""How long an inspection that does not start may hold up those of the other datasets."""
 
 _IN_PROGRESS = (reasons.WAITING, reasons.INSPECTING)
 
@@ -148,6 +151,8 @@ def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: Observed
         if before.inspected_at == job.ended_at:
             return _Step(before, is_over=not job.deleting)
         return _read_result(before, job, job.ended_at, seen)
+    if (last := read_time(before.inspected_at)) and last >= (read_time(job.created) or seen.now) + _START_WITHIN:
+        return _Step(before, is_over=not job.deleting)  # the status shows that it was given up
     if must_wait:
         return _Step(_in_progress(before, reasons.WAITING), is_over=not job.deleting)
     return _watch(before, job, seen)
@@ -172,7 +177,13 @@ def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _S
     # A new node would correct neither a claim nor a path.
     if left_s > 0 and cause_of(message) not in (None, Cause.CLAIM, Cause.MOUNT):
         return _Step(_in_progress(before, reasons.WAITING, message), again_s=left_s)
-    return _Step(before.model_copy(update={"reason": problem.reason, "message": message}))
+    left_s = (since + _START_WITHIN - seen.now).total_seconds()
+    # A Job that has waited in a queue may be old, and get its first pod in a moment.
+    is_stuck = any(pod.phase == "Pending" for pod in pods) if pods else job.uid in seen.not_created
+    if is_stuck and left_s <= 0:
+        return _Step(_failed(before, problem, show_time(since + _START_WITHIN)))
+    waiting = before.model_copy(update={"reason": problem.reason, "message": message})
+    return _Step(waiting, again_s=left_s if left_s > 0 else None)
 
 
 def _read_result(before: InspectedDataset, job: JobView, ended: str, seen: ObservedDatasets) -> _Step:
@@ -404,10 +415,14 @@ class PolicyReconciler:
         decision = decide(seen)
         for job in decision.delete:
             await self._client.delete(kinds.JOB, job.namespace, job.name, job.uid)
+        claims = await self._reconcile_claims(policy, spec, seen, decision.delete)
+        delays = [decision.again_s, *((moment - seen.now).total_seconds() for moment in claims.due)]
+        decision = replace(decision, again_s=min((each for each in delays if each is not None), default=None))
         if decision.start is None:
             return decision.results, decision.again_s
         basis = basis_of(decision.start, policy.inspect, spec.privacy.min_cases)
-        manifest = resources.inspection_job(policy, spec, decision.start, basis, self._settings)
+        has_record = claim_name(decision.start) in claims.usable
+        manifest = resources.inspection_job(policy, spec, decision.start, basis, self._settings, has_record=has_record)
         try:
             # The network policy first: the pod reads patient data.
             await self._guard.prepare(INSPECTION)
@@ -421,6 +436,32 @@ class PolicyReconciler:
             failed = refused_result(decision.start, error.message, seen)
             return tuple(failed if each.name == failed.name else each for each in decision.results), decision.again_s
         return decision.results, decision.again_s
+
+    async def _reconcile_claims(
+        self, policy: PolicyView, spec: SitePolicySpec, seen: ObservedDatasets, deleted: Sequence[JobView]
+    ) -> ClaimDecision:
+        """Create and delete the claims of the records, and end the inspections that must start again for that."""
+        cache = self._caches.record_claims
+        namespace = self._settings.namespace
+        names = {basis_of(each, seen.inspect, seen.min_cases): each.name for each in spec.datasets}
+        jobs = {names[job.basis]: job for job in seen.jobs if not (job.ended or job.deleting or job in deleted)}
+        decision = decide_claims(spec, cache.values(), jobs, seen.pods, seen.now)
+        for dataset, job in decision.create:
+            try:
+                manifest = resources.record_claim(policy, spec, dataset, self._settings)
+                cache.put(await self._client.apply(kinds.CLAIM, manifest))
+                decision.restart.append(job)
+            except ApiError as error:
+                _log.warning("an inspection cannot keep its work", extra={"dataset": dataset.name, "error": str(error)})
+        for claim in decision.give_up:
+            _log.warning("an inspection does not start with its claim, and does without", extra={"claim": claim.name})
+            changes = {"metadata": {"annotations": {naming.FAILED_AT: show_time(seen.now)}}}
+            cache.put(await self._client.patch(kinds.CLAIM, namespace, claim.name, changes))
+        for claim in decision.delete:
+            await self._client.delete(kinds.CLAIM, namespace, claim.name, claim.uid)
+        for job in decision.restart:
+            await self._client.delete(kinds.JOB, job.namespace, job.name, job.uid)
+        return decision
 
     def _observe(self, policy: PolicyView, spec: SitePolicySpec) -> ObservedDatasets:
         caches = self._caches

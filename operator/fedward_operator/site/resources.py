@@ -28,9 +28,16 @@ from fedward_operator.site.decide import FRESH_POD, restarts_of
 from fedward_operator.site.isolation import INSPECTION, TRAINER, gateway_rule
 from fedward_operator.site.job_tokens import job_token
 from fedward_operator.site.placement import place
+from fedward_operator.site.record_claims import claim_name
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.cohort import KEY_FILE, key_id
-from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
+from fedward_protocol.datasets.inspection import (
+    MIN_CASES_VARIABLE,
+    NO_RECORD,
+    PARTS_VARIABLE,
+    RECORD_VARIABLE,
+    REPORT_PARTS,
+)
 from fedward_protocol.job_token import sign
 from fedward_protocol.plan import JobIdentity, Plan
 
@@ -99,11 +106,22 @@ def state_volume(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSetting
 
 
 def state_claim(owner: SiteJobView, volume: StateVolume, settings: SiteSettings) -> Manifest:
+    labels = {naming.LABEL_SITE_JOB: owner.name}
+    return _owned(kinds.CLAIM, naming.state(owner.name), owner, labels, settings, spec=_claim_spec(volume))
+
+
+def record_claim(owner: PolicyView, policy: SitePolicySpec, dataset: Dataset, settings: SiteSettings) -> Manifest:
+    """Return the claim on which a dataset's inspections keep their record of checked cases."""
+    volume = policy.state_volume or StateVolume(storage_class_name=settings.storage_class or None)
+    labels = {naming.LABEL_COMPONENT: INSPECTION, naming.LABEL_DATASET: dataset.name}
+    return _owned(kinds.CLAIM, claim_name(dataset), owner, labels, settings, spec=_claim_spec(volume))
+
+
+def _claim_spec(volume: StateVolume) -> Manifest:
     spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": volume.size}}}
     if volume.storage_class_name is not None:
         spec["storageClassName"] = volume.storage_class_name
-    labels = {naming.LABEL_SITE_JOB: owner.name}
-    return _owned(kinds.CLAIM, naming.state(owner.name), owner, labels, settings, spec=spec)
+    return spec
 
 
 def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> str:
@@ -354,10 +372,21 @@ def _network_policy(name: str, component: str, egress: Sequence[Manifest], setti
 
 
 def inspection_job(
-    owner: PolicyView, policy: SitePolicySpec, dataset: Dataset, basis: str, settings: SiteSettings
+    owner: PolicyView,
+    policy: SitePolicySpec,
+    dataset: Dataset,
+    basis: str,
+    settings: SiteSettings,
+    *,
+    has_record: bool = False,
 ) -> Manifest:
+    """Return the Job that inspects a dataset. It needs no deadline: an inspection that stands still ends itself."""
     containers = _inspection_containers(dataset, dataset.min_cases(policy.privacy.min_cases), settings)
     volumes = [{"name": "data", **_data_volume(dataset.volume)}]
+    if has_record:
+        volumes.append({"name": "record", "persistentVolumeClaim": {"claimName": claim_name(dataset)}})
+        containers[0]["volumeMounts"].append(mount("record"))
+    containers[0]["env"].append({"name": RECORD_VARIABLE, "value": "/record" if has_record else NO_RECORD})
     if len(containers) > 1:
         volumes.append({"name": "report", "emptyDir": {}})
     labels = {naming.LABEL_COMPONENT: INSPECTION, naming.LABEL_DATASET: dataset.name, naming.LABEL_BASIS: basis}
@@ -371,7 +400,6 @@ def inspection_job(
     place(pod, policy, dataset.volume)
     spec = {
         "backoffLimit": 2,
-        "activeDeadlineSeconds": 4 * 3600,  # some ten thousand cases
         "podReplacementPolicy": "Failed",
         "podFailurePolicy": failure_policy({INSPECTION: REFUSED}),
         "template": pod,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from datetime import datetime
 
 from fedward_operator import naming
 from fedward_operator.api.turn import Turn, read_turn
@@ -18,6 +19,7 @@ from fedward_operator.api.typed_dicts import (
     SitePolicySpecDict,
     SitePolicyStatusDict,
 )
+from fedward_operator.conditions import read_time
 from fedward_operator.manifests import Manifest
 from fedward_operator.pods import PodView, controller_of, view_pod
 
@@ -81,6 +83,28 @@ class OwnedView:
     renew_after: str
     uid: str = ""
     deleting: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class RecordClaimView:
+    """The claim with a dataset's record of checked cases. `failed_at` is when a pod last could not start with it."""
+
+    name: str
+    uid: str
+    created: datetime | None
+    failed_at: datetime | None
+    deleting: bool
+
+
+def view_record_claim(item: Manifest) -> RecordClaimView:
+    metadata = item["metadata"]
+    return RecordClaimView(
+        name=metadata["name"],
+        uid=metadata["uid"],
+        created=read_time(metadata.get("creationTimestamp")),
+        failed_at=read_time((metadata.get("annotations") or {}).get(naming.FAILED_AT)),
+        deleting="deletionTimestamp" in metadata,
+    )
 
 
 def view_site_job(item: SiteJobDict) -> SiteJobView:

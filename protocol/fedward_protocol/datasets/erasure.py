@@ -39,6 +39,7 @@ class Content(StrEnum):
     PICTURES = "perhaps name and pictures"
     CHECKPOINT = "perhaps name and scores"
     FEATURES = "features of scans"
+    THUMBNAILS = "perhaps thumbnails and measurements of scans"
     LOG_LINES = "name in log lines"
     IDENTITY = "real name and ID"
     SOURCE_PATHS = "perhaps paths of their DICOM files"

@@ -30,6 +30,9 @@ PARTS_VARIABLE = "FEDWARD_INSPECTION_PARTS"
 
 It names the folder for the pieces of the report that do not fit into the first termination message.
 """
+RECORD_VARIABLE = "FEDWARD_RECORD_FOLDER"
+"""The environment variable with the folder for the records of checked cases, or with `NO_RECORD` to keep none."""
+NO_RECORD = "off"
 
 LONGEST_OPT_OUT_MESSAGE = 1000
 

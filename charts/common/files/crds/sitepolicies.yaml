@@ -635,7 +635,7 @@ spec:
                 properties:
                   enabled:
                     type: boolean
-                    description: If false, no trainer gets a claim, and jobs with model.local are rejected
+                    description: If false, no trainer or inspection gets a claim, and jobs with model.local are rejected
                   size:
                     type: string
                     description: Size of the claim; prepared cases take half of it at most
@@ -1011,7 +1011,7 @@ spec:
                 properties:
                   enabled:
                     type: boolean
-                    description: If false, no trainer gets a claim, and jobs with model.local are rejected
+                    description: If false, no trainer or inspection gets a claim, and jobs with model.local are rejected
                   size:
                     type: string
                     description: Size of the claim; prepared cases take half of it at most

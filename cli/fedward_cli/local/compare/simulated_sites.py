@@ -19,6 +19,7 @@ from fedward_cli.local.request import Request
 from fedward_cli.records import parse, write_record
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.wording import plural
+from fedward_imaging.cpu import reading_threads
 from fedward_protocol.plan import Data
 
 
@@ -67,6 +68,7 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
             targets=request.targets,
             patient_pattern=wanted.patient_pattern,
             layout=wanted.layout,
+            threads=reading_threads(),
         )
         if divided.declared_test_cases:
             say(f"the external site test has the data set's own {plural(divided.declared_test_cases, 'test case')}")
@@ -76,6 +78,15 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
     else:
         _check_same_sites(record, wanted, out)
     return replace(request, source=folder)
+
+
+def source_of_sites(out: Path) -> Path | None:
+    """Return the data set that the comparison in the folder `out` has divided; None if that is not recorded."""
+    record = out / f"{SIMULATED_SITES}.json"
+    try:
+        return Path(parse(_Simulated, record.read_bytes(), str(record)).source)
+    except (OSError, InputError):
+        return None
 
 
 def _check_same_sites(record: Path, wanted: _Simulated, out: Path) -> None:

@@ -6,13 +6,15 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_imaging.datasets.record.entries import (
+    current_record,
+)
 from fedward_imaging.datasets.voxels.shades import distinct_values, is_almost_black_and_white
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 from fedward_imaging.io.formats import ending_of
@@ -79,14 +81,12 @@ def kinds_of(root: Path, images: Sequence[Path]) -> list[list[Path]]:
 def content_of(path: Path) -> Content | None:
     """Read an image file, and return whether it is a mask and with which values; None if it cannot be read."""
     try:
-        status = path.stat()
-        return _content(path, (status.st_ino, status.st_mtime_ns, status.st_size))
+        return current_record().about_file(path, Content, _content)
     except (OSError, RefusedError):  # reported when the case is checked
         return None
 
 
-@lru_cache(maxsize=1024)
-def _content(path: Path, _version: tuple[int, int, int]) -> Content:
+def _content(path: Path) -> Content:
     file = read_file(path)
     values = file.values.max(axis=3) if file.is_colour else file.values[..., 0]
     # A pale photograph is almost white too, but it lacks a black background.

@@ -6,7 +6,6 @@ import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -14,11 +13,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import Volume
+from fedward_imaging.datasets.record.entries import (
+    current_record,
+)
 from fedward_imaging.datasets.voxels.census import Census, take_census
 from fedward_imaging.datasets.voxels.shades import GREY, colours_of, distinct_values, is_in_colour, is_lossy, numbers_of
 from fedward_imaging.datasets.voxels.strays import foreign_shades
 from fedward_imaging.io.pictures import PaletteError
 from fedward_imaging.io.reading import read_file
+from fedward_imaging.progress import phase
 from fedward_protocol.reasons import RefusedError
 
 FEWEST_FILES = 64
@@ -83,15 +86,16 @@ def spread(paths: Sequence[Path], count: int) -> Sequence[Path]:
 
 def _summarise_some(paths: Sequence[Path], count: int) -> dict[Path, Summary]:
     summaries = {}
-    for path in spread(paths, count):
-        with suppress(OSError, RefusedError):  # reported when the case is checked
-            status = path.stat()
-            summaries[path] = _summary(path, (status.st_ino, status.st_ctime_ns, status.st_size))
+    chosen = spread(paths, count)
+    with phase("reading the values of masks", len(chosen)) as advance:
+        for path in chosen:
+            with suppress(OSError, RefusedError):  # reported when the case is checked
+                summaries[path] = current_record().about_file(path, Summary, _summary)
+            advance()
     return summaries
 
 
-@lru_cache(maxsize=2 * MOST_FILES)
-def _summary(path: Path, _version: tuple[int, int, int]) -> Summary:
+def _summary(path: Path) -> Summary:
     volume = Volume(path)
     try:
         file = read_file(path, frozenset(range(256)))

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from fedward_imaging.datasets.cases import Case, Checked, Notice, notice_about
 from fedward_imaging.datasets.near_copies.search import Pair, find_near_copies, groups_of
+from fedward_imaging.datasets.record.entries import (
+    key_of_all_cases,
+    open_record,
+)
+from fedward_imaging.datasets.record.versions import digest_of
 from fedward_protocol.datasets.notices import NoticeCode
 
 _MESSAGE = "cases have nearly the same scan as another case"
@@ -22,17 +29,19 @@ class NearCopies:
         cases: all cases of the folder.
         signatures: the signature of each case; empty if it is unusable or excluded.
         pairs: the near copies that count as different patients, by their positions in `cases`.
+        root: the folder of the data set, whose record keeps the pairs.
     """
 
     cases: Sequence[Case] = field(default=(), repr=False)
     signatures: Sequence[bytes] = field(default=(), repr=False)
     pairs: Sequence[Pair] = ()
+    root: Path | None = None
 
     @classmethod
-    def among(cls, checked: Sequence[Checked[Any]], patients: Sequence[str]) -> NearCopies:
+    def among(cls, checked: Sequence[Checked[Any]], patients: Sequence[str], root: Path | None = None) -> NearCopies:
         """Search the usable cases."""
         signatures = [each.signature if each.is_usable else b"" for each in checked]
-        return cls([each.case for each in checked], signatures, find_near_copies(signatures, patients))
+        return cls([each.case for each in checked], signatures, search_once(root, signatures, patients), root)
 
     def groups(self) -> list[set[int]]:
         """Return the positions of the cases in each group of near copies."""
@@ -42,6 +51,13 @@ class NearCopies:
         """Return the warning about near copies, if there are any."""
         names = [self.cases[position].name for group in self.groups() for position in sorted(group)]
         return notice_about(names, NoticeCode.NEAR_COPIES, _MESSAGE, REMEDY)
+
+
+def search_once(root: Path | None, signatures: Sequence[bytes], owners: Sequence[str]) -> list[Pair]:
+    """Return the result of `find_near_copies`, from the record of the data set `root` if the arguments are the same."""
+    inputs = digest_of([hashlib.sha256(each).hexdigest() for each in signatures], list(owners))
+    with open_record(root) as record:
+        return record.once(key_of_all_cases(inputs), list[Pair], lambda: find_near_copies(signatures, owners))
 
 
 class SiteCase(NamedTuple):
@@ -61,7 +77,8 @@ def pairs_of_sites(sites: Mapping[str, NearCopies]) -> list[tuple[SiteCase, Site
     cases = {site: [SiteCase(site, case) for case in found.cases] for site, found in sites.items()}
     everyone = [each for own in cases.values() for each in own]
     signatures = [each for found in sites.values() for each in found.signatures]
-    between = find_near_copies(signatures, [each.site for each in everyone])
+    root = next((found.root for found in sites.values()), None)
+    between = search_once(root, signatures, [each.site for each in everyone])
     pairs = [(everyone[pair.first], everyone[pair.second]) for pair in between]
     for site, found in sites.items():
         pairs += [(cases[site][pair.first], cases[site][pair.second]) for pair in found.pairs]

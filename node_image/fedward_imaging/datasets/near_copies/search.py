@@ -5,7 +5,7 @@ A matrix product of coarse outlines gives each scan its most similar others. Onl
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from statistics import median
 from typing import NamedTuple, TypeVar
@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.near_copies.signatures import SIDE, Planes, planes_of
 from fedward_imaging.datasets.near_copies.similarity import Template, Transform, outlines_of
+from fedward_imaging.progress import phase
 
 _Key = TypeVar("_Key", bound=Hashable)
 
@@ -81,8 +82,9 @@ def find_near_copies(signatures: Sequence[bytes], owners: Sequence[str]) -> list
     pairs = []
     for size in sorted(set(map(len, signatures)) - {0}):  # pictures and volumes
         chosen = [position for position, each in enumerate(signatures) if len(each) == size]
-        found = _search([signatures[each] for each in chosen], [owners[each] for each in chosen])
-        pairs += [Pair(chosen[each.first], chosen[each.second], each.similarity) for each in found]
+        with phase("searching for near copies", len(chosen)) as advance:
+            found = _search([signatures[each] for each in chosen], [owners[each] for each in chosen], advance)
+            pairs += [Pair(chosen[each.first], chosen[each.second], each.similarity) for each in found]
     return sorted(pairs, key=lambda pair: -pair.similarity)
 
 
@@ -96,7 +98,7 @@ def groups_of(pairs: Iterable[tuple[_Key, _Key]]) -> list[set[_Key]]:
     return list({id(group): group for group in group_of.values()}.values())
 
 
-def _search(signatures: Sequence[bytes], owners: Sequence[str]) -> Iterator[Pair]:
+def _search(signatures: Sequence[bytes], owners: Sequence[str], advance: Callable[[], None]) -> Iterator[Pair]:
     _, owner_numbers = np.unique(owners, return_inverse=True)
     if not owner_numbers.any():
         return
@@ -115,6 +117,7 @@ def _search(signatures: Sequence[bytes], owners: Sequence[str]) -> Iterator[Pair
             misses += 1
             if misses == _MOST_MISSES:
                 break
+        advance()
 
 
 class _Candidates:

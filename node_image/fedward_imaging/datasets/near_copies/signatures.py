@@ -1,6 +1,7 @@
 """Reduce a scan to its signature: a small grey thumbnail, by which its near copies are found.
 
-A signature shows the patient's anatomy. It is stored only inside a trainer's cached copy of the case, and never sent.
+A signature shows the patient's anatomy. It is stored in the record of checked cases and in a trainer's cache, and is
+never sent.
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ from fedward_imaging.datasets.near_copies.signatures import signature_of
 from fedward_imaging.datasets.voxels.label_maps import read_label_map
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, read_images, size_of, with_images
 from fedward_imaging.memory import Budget, memory_budget
+from fedward_imaging.progress import phase
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -38,10 +39,15 @@ def check(
         keep: a function that is called with each case that passes its own checks. Its result is kept.
         threads: most cases read at a time, as far as the memory budget allows.
     """
-    needs = [checking_bytes(size_of(case, channels), len(channels)) if threads > 1 else 0 for case in folder.cases]
+    needs = [bytes_to_check(case, channels, threads) for case in folder.cases]
     return check_each(
         folder, lambda position: check_case(folder, folder.cases[position], channels, keep), needs, threads
     )
+
+
+def bytes_to_check(case: Case, channels: Sequence[str], threads: int) -> int:
+    """Return the memory to reserve while a case is checked. A single thread needs no reservation."""
+    return checking_bytes(size_of(case, channels), len(channels)) if threads > 1 else 0
 
 
 def check_each(
@@ -62,9 +68,10 @@ def check_each(
         with budget.taking(needs[position]):
             checked = check_one(position)
         preparation.advance()
+        advance()
         return checked
 
-    with ThreadPoolExecutor(threads) as readers:
+    with phase("reading the cases", len(folder.cases)) as advance, ThreadPoolExecutor(threads) as readers:
         found = list(readers.map(check_within_budget, range(len(folder.cases))))
     if folder.origins:
         # A pool has some of a site's cases, which were compared with all the others when it was written.
@@ -107,7 +114,7 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
         if not folder.has_masks:
             values = frozenset[int]()
             scan = read_case(folder, case, channels)
-            label_digest = _digest_of_classes(case)
+            label_digest = digest_of_classes(case)
         else:
             home = folder.home_of(case)
             label_map = read_label_map(case, home.labels, home.undrawn)
@@ -152,7 +159,8 @@ def _digest(arrays: Iterable[NDArray[Any]]) -> str:
     return digest.hexdigest()
 
 
-def _digest_of_classes(case: Case) -> str:
+def digest_of_classes(case: Case) -> str:
+    """Return the `label_digest` of a case that has classes instead of masks."""
     classes = sorted((class_name(target), class_name(name)) for target, name in case.classes.items())
     return hashlib.sha256(ascii(classes).encode()).hexdigest()
 

@@ -40,11 +40,17 @@ def with_colours(folder: Folder) -> Folder:
 
 
 def _are_mostly_in_colour(paths: list[Path]) -> bool:
-    from fedward_imaging.io.reading import read_file  # layouts are imported without image libraries
+    from fedward_imaging.datasets.record.entries import current_record  # reports are written without image libraries
 
     votes = []
     for path in paths[:: math.ceil(len(paths) / _SAMPLE)]:
         with suppress(RefusedError):  # reported when the case is checked
-            file = read_file(path)
-            votes.append(file.is_colour and bool((file.values != file.values[..., :1]).any()))
+            votes.append(current_record().about_file(path, bool, _is_in_colour))
     return 2 * sum(votes) > len(votes)
+
+
+def _is_in_colour(path: Path) -> bool:
+    from fedward_imaging.io.reading import read_file
+
+    file = read_file(path)
+    return file.is_colour and bool((file.values != file.values[..., :1]).any())

@@ -46,6 +46,7 @@ def pod(tmp_path, monkeypatch, share):
     (folder / "kubectl").chmod(0o755)
     monkeypatch.setenv("PATH", str(folder))
     answer(folder, "pods", {"metadata": {"name": "gateway"}, "status": {"phase": "Running"}})
+    answer(folder, "persistentvolumeclaims")
     (folder / "secret").write_text(json.dumps({"data": {"cohort-key": base64.b64encode(KEY).decode()}}))
     return folder
 
@@ -201,6 +202,22 @@ def test_naming_the_data_set_deletes_a_volume_unless_its_cohort_lacks_the_patien
     command("audit", "patient", "P1", "--erase", "--only=brats", code=2 if has_cohort else 0)
 
     assert (pod / "deleted").exists() != has_cohort
+
+
+@pytest.mark.heavy
+def test_an_inspections_record_is_erased_also_for_a_patient_whom_no_job_has_used(pod, command):
+    answer(pod, "sitejobs.fedward.io")
+    answer(pod, "jobs.batch,persistentvolumeclaims")
+    claims = ({"metadata": {"labels": {"fedward.io/dataset": name}}} for name in ("brats", "liver"))
+    answer(pod, "persistentvolumeclaims", *claims)
+    (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
+    assert command("audit", "patient", "P1").out.count("held: perhaps thumbnails") == 2
+    assert not (pod / "deleted").exists()
+
+    shown = command("audit", "patient", "P1", "--erase", "--only=brats", code=1).out  # the name may be misspelt
+
+    assert "fedward.io/component=inspection,fedward.io/dataset=brats" in (pod / "deleted").read_text()
+    assert "Nothing was erased" not in shown
 
 
 @pytest.mark.heavy

@@ -38,6 +38,25 @@ def test_each_case_gets_its_own_features_from_several_readers(job):
     assert [(each.kept[0] > 0.5,) == each.classes for each in split.training + split.validation] == [True] * 10
 
 
+def test_a_restart_computes_only_the_features_of_changed_pictures(job):
+    from fedward_imaging.classification.cases import load_features
+    from fedward_imaging.classification.feature_store import FeatureStore
+
+    def start(mark, network=b"plan"):
+        store = FeatureStore(job.state / "features.db", network)
+        split = load_features(job, classifier_plan(normalization=WINDOW), 1, lambda _: np.float32([mark]), store)
+        return {each.case.name for each in split.training + split.validation if each.kept[0] == mark}
+
+    assert len(start(1)) == 10
+    Image.fromarray(np.eye(20, dtype=np.uint8)).save(job.folders[0] / "case3.png")
+    assert start(2) == {"case3"}
+    (job.folders[0] / "opt-out.txt").write_text("case4")
+    assert start(3) == set()
+    (job.folders[0] / "opt-out.txt").unlink()
+    assert start(4) == {"case4"}
+    assert len(start(5, b"another plan")) == 10
+
+
 def test_pictures_outlast_a_restart_as_far_as_the_cache_rate_allows(job, monkeypatch):
     from fedward_imaging.classification.cases import load_pictures
 

@@ -1,0 +1,76 @@
+"""Where the records of a user's data sets lie, and how long they stay."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
+
+_UNUSED_S = 30 * 86_400
+_DATABASE = "cases.db"
+_SOURCE = "data-set"
+"""The file with the path of a record's data set. Its time of modification is that of the record's last use."""
+
+
+def record_folder(root: Path) -> Path | None:
+    """Return the folder for a data set's record; None if records are turned off, or it would lie in the data set."""
+    records = _records()
+    source = _resolved(root)
+    if records is None or records.is_relative_to(source):
+        return None
+    return records / _name_for(source)
+
+
+def prepare_file(root: Path) -> Path | None:
+    """Create the folder for a data set's record, and return the path of its database; None if there can be none."""
+    with suppress(OSError):
+        if root.is_dir() and (folder := record_folder(root)):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            note = folder / _SOURCE
+            note.touch()
+            if not note.stat().st_size:
+                note.write_bytes(bytes(_resolved(root)))
+            return folder / _DATABASE
+    return None
+
+
+def delete_abandoned() -> None:
+    """Delete the records whose data set is gone, or has not been opened for 30 days."""
+    records = _records()
+    # The user may have named a folder that also holds other things.
+    for folder in _listed(records, "[0-9a-f]" * 32):
+        note = folder / _SOURCE
+        with suppress(OSError):
+            source = Path(os.fsdecode(note.read_bytes()))
+            if time.time() - note.stat().st_mtime > _UNUSED_S or not source.is_dir():
+                shutil.rmtree(folder)
+
+
+def _listed(folder: Path | None, pattern: str) -> list[Path]:
+    try:
+        return list(folder.glob(pattern)) if folder else []
+    except OSError:
+        return []
+
+
+def _records() -> Path | None:
+    given = os.environ.get(RECORD_VARIABLE)
+    if given:
+        return None if given == NO_RECORD else _resolved(Path(given))
+    try:
+        return _resolved(Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "fedward", "checked"))
+    except RuntimeError:  # a container's user may have no home
+        return None
+
+
+def _resolved(path: Path) -> Path:
+    return Path(os.path.realpath(path))  # `resolve` raises for a loop of links
+
+
+def _name_for(source: Path) -> str:
+    return hashlib.sha256(bytes(source)).hexdigest()[:32]

@@ -1,0 +1,85 @@
+"""Identify the state of image files and of the code that reads them, without decoding anything."""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.metadata
+import os
+import re
+import time
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+from PIL import ImageFile
+
+import fedward_imaging
+from fedward_imaging.io.formats import DETACHED, ending_of
+from fedward_imaging.io.reading import companions
+
+_PACKAGES = ("fedward", "imagecodecs", "nibabel", "numpy", "pillow", "pynrrd", "scipy", "simpleitk", "tifffile")
+_TICK_S = 0.02
+_COARSE_TICK_S = 2.0
+"""The resolution of a file's times: usually, and on a file system that stores whole seconds."""
+_HEADER_BYTES = 1 << 16
+_NAMES_DATA_FILE = re.compile(rb"(?im)^(?:ElementDataFile *=(?! *LOCAL\s)|data ?file:)")
+
+
+def digest_of(*values: object) -> bytes:
+    """Return the SHA-256 of values whose `repr` is complete, and the same in every process."""
+    return hashlib.sha256(ascii(values).encode()).digest()
+
+
+def file_version(image: Path) -> bytes | None:
+    """Return a digest that changes with an image's files; None if they are unreadable, or could change unnoticed.
+
+    Call it before reading the image.
+    """
+    try:
+        files = [image, *companions(image)]
+        if not all(each.is_file() and os.access(each, os.R_OK) for each in files):
+            return None
+        if len(files) == 1 and _has_voxels_elsewhere(image):
+            return None
+        found = [each.stat() for each in files]
+    except OSError:
+        return None
+    _await_next_tick(max(each.st_ctime_ns for each in found))
+    # A copy can set back the time of modification, but not that of the last change. Renaming a folder or redirecting a
+    # link changes neither, but leads to another inode.
+    return digest_of([(each.st_ino, each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in found])
+
+
+def _has_voxels_elsewhere(image: Path) -> bool:
+    ending = ending_of(image.name)
+    if not ending.endswith((".mha", ".nrrd")):
+        return ending in DETACHED or ending.startswith(".ome.")
+    with image.open("rb") as file:
+        return _NAMES_DATA_FILE.search(file.read(_HEADER_BYTES)) is not None
+
+
+def _await_next_tick(changed_ns: int) -> None:
+    """Wait until a further change would give a file that has just been written another time."""
+    tick_s = _TICK_S if changed_ns % 10**9 else _COARSE_TICK_S
+    age_s = (time.time_ns() - changed_ns) / 1e9
+    if abs(age_s) < tick_s:
+        time.sleep(tick_s - age_s)
+
+
+def reader_version() -> bytes:
+    """Return a value that changes with the code that reads and measures scans."""
+    # Many training scripts set this, and their process then accepts damaged pictures.
+    return _installed_code() + bytes([bool(ImageFile.LOAD_TRUNCATED_IMAGES)])
+
+
+@cache
+def _installed_code() -> bytes:
+    digest = hashlib.sha256()
+    for package in _PACKAGES:
+        with suppress(importlib.metadata.PackageNotFoundError):
+            digest.update(digest_of(package, importlib.metadata.version(package)))
+    # Between releases, the code changes while its version stays.
+    for source in sorted(Path(fedward_imaging.__file__).parent.rglob("*.py")):
+        with suppress(OSError):
+            digest.update(source.read_bytes())
+    return digest.digest()
