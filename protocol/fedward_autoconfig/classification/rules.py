@@ -7,6 +7,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.classification.picture_size import SIDE, choose_picture_size
 from fedward_autoconfig.classification.targets import choose_classes
 from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
@@ -32,7 +33,6 @@ from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tasks import CLASSIFICATION
 
-_SIDE = 224
 _MOST_SLICES = {"quick": 24, "full": 48}
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
@@ -64,7 +64,7 @@ _MEGABYTES_PER_PICTURE = 12
 """The memory that one picture takes in each block that trains, in single precision."""
 _AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
 
-_WHOLE_BACKBONE_SIDES = {"quick": 128, "full": _SIDE}
+_WHOLE_BACKBONE_SIDES = {"quick": 128, "full": SIDE}
 _WHOLE_BACKBONE_ROUNDS = {"quick": 15, "full": 30}
 _FEWEST_WHOLE_BACKBONE_STEPS = 5
 
@@ -94,8 +94,9 @@ def _configure_whole_backbone(
     weights = draft.network.required_weights
     draft.choose("model.network.pretrained", weights.name, weights.credit())
     side = _WHOLE_BACKBONE_SIDES[draft.effort]
-    patch = draft.choose("training.patch", [side, side], f"each picture is resized, for the effort {draft.effort}")
-    pictures = patch[0] * patch[-1] / _SIDE**2
+    fitting = _fitting_cases(backbone.megabytes_per_picture, memory_gib)
+    patch = choose_picture_size(draft, pool, side, f"each picture is resized, for the effort {draft.effort}", fitting)
+    pictures = patch[0] * patch[-1] / SIDE**2
     size = _choose_batch_size(draft, pictures * backbone.megabytes_per_picture, memory_gib)
     steps = _choose_round_length(draft, samples, size, _FEWEST_WHOLE_BACKBONE_STEPS)
     reason = "enough for a pretrained network, and for momentum at the server to settle"
@@ -119,7 +120,10 @@ def _configure_frozen_blocks(
 ) -> None:
     architecture = _choose_network(draft, pool)
     complete_batch_norms(draft)
-    pictures = _choose_size(draft, pool, architecture) * math.ceil(channels / COLOURS)
+    passes = math.ceil(channels / COLOURS)
+    # A frozen backbone cannot adapt to another scale than that of its pretraining.
+    fitting = 0 if architecture.is_frozen else _fitting_cases(passes * _megabytes(architecture), memory_gib)
+    pictures = _choose_size(draft, pool, architecture, fitting) * passes
     if draft.is_private:
         _choose_private_head(draft, samples)
     elif architecture.is_frozen:
@@ -172,6 +176,9 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
     draft.choose("model.network.pretrained", weights.name, weights.credit())
     if draft.is_private:
         blocks, reason = 0, "noise on millions of parameters would erase the pretraining, so only a linear head trains"
+    elif draft.is_quick and 0 < (draft.get("rounds.count") or 0) < FIRST_STEP and not draft.get("training.penalties"):
+        blocks = _TRAINED_BLOCKS
+        reason = f"a linear head would learn nothing before round {FIRST_STEP}, so the last blocks are fine-tuned"
     elif draft.is_quick or draft.get("training.penalties"):
         blocks, reason = 0, "the backbone stays frozen, so each case passes it once and only a linear head travels"
     else:
@@ -188,20 +195,20 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
         raise ConfigurationError(f"model.network.args.{first['loc'][0]}: {first['msg']}") from error
 
 
-def _choose_size(draft: Draft, pool: CombinedStatistics, architecture: Architecture) -> float:
+def _choose_size(draft: Draft, pool: CombinedStatistics, architecture: Architecture, fitting: int) -> float:
     """Choose `training.patch`, and return how many pictures of 224 × 224 pixels one channel of a case amounts to."""
-    size = [_SIDE, _SIDE]
-    reason = "each picture is resized to the size that the backbone was trained on"
     if pool.dimensions == 3:
-        size.append(_MOST_SLICES[draft.effort])
-        reason = f"up to {size[2]} evenly spaced slices, each in the size that the backbone was trained on"
-        reason += f"; {ONLY_PICTURES}"
-    patch = draft.choose("training.patch", size, reason)
+        most = _MOST_SLICES[draft.effort]
+        reason = f"up to {most} evenly spaced slices, each in the size that the backbone was trained on"
+        patch = draft.choose("training.patch", [SIDE, SIDE, most], f"{reason}; {ONLY_PICTURES}")
+    else:
+        reason = "each picture is resized to the size that the backbone was trained on"
+        patch = choose_picture_size(draft, pool, SIDE, reason, fitting)
     if len(patch) != pool.dimensions:
         kind = "2D images, which need two" if pool.dimensions == 2 else "volumes, which need three"
         raise ConfigurationError(f"the sites have {kind} numbers in training.patch; change it")
     slices = min(patch[2], pool.shape(pool.spacing)[architecture.slice_axis]) if pool.dimensions == 3 else 1
-    return slices * patch[0] * patch[1] / _SIDE**2
+    return slices * patch[0] * patch[1] / SIDE**2
 
 
 def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
@@ -261,7 +268,7 @@ def _choose_trained_tensors(draft: Draft, architecture: Architecture) -> None:
 def _choose_fine_tuning(
     draft: Draft, architecture: Architecture, samples: list[int], pictures: float, memory_gib: float
 ) -> None:
-    size = _choose_batch_size(draft, pictures * _MEGABYTES_PER_PICTURE * (architecture.trained_blocks + 1), memory_gib)
+    size = _choose_batch_size(draft, pictures * _megabytes(architecture), memory_gib)
     _choose_round_length(draft, samples, size, _FEWEST_STEPS)
     reason = f"about {_EPOCHS} passes over the cases, which a pretrained network needs at most"
     draft.choose("rounds.count", max(10, _EPOCHS // (draft.get("training.localEpochs") or 1)), reason)
@@ -273,8 +280,17 @@ def _choose_fine_tuning(
     _choose_augmentation(draft, _AUGMENTATION)
 
 
+def _megabytes(architecture: Architecture) -> int:
+    """Return the memory that a picture of 224 × 224 pixels takes in fine-tuning."""
+    return _MEGABYTES_PER_PICTURE * (architecture.trained_blocks + 1)
+
+
+def _fitting_cases(megabytes_per_case: float, memory_gib: float) -> int:
+    return int((memory_gib - 0.5) * 1024 / megabytes_per_case)
+
+
 def _choose_batch_size(draft: Draft, megabytes_per_case: float, memory_gib: float) -> int:
-    fitting = int((memory_gib - 0.5) * 1024 / megabytes_per_case)
+    fitting = _fitting_cases(megabytes_per_case, memory_gib)
     if fitting < 1 and draft.get("training.batchSize") is None:
         raise ConfigurationError("no case fits the memory; raise model.auto.memory, or lower training.patch")
     wanted = 16 if len(draft.get("training.patch")) == 2 else 4

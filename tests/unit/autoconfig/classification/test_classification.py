@@ -226,7 +226,10 @@ def test_colour_is_used_only_if_every_site_has_it():
         ({"training": {"patch": [200, 200]}}, "multiples of 14"),
         ({"training": {"patch": [224, 224, 8]}}, "the sites have 2D images"),
         ({"aggregation": {"algorithm": "FedAdam"}}, "has its own solver"),
-        ({"rounds": {"count": 2}}, "rounds.count: a linear head takes its first step in round 3"),
+        (
+            {"rounds": {"count": 2}, "training": {"penalties": [1]}},
+            "rounds.count: a linear head takes its first step in round 3",
+        ),
         ({"evaluation": {"metric": "dice"}}, "a classifier reports auc"),
         (
             {
@@ -301,3 +304,27 @@ except pydantic.ValidationError as error:
     )
 
     assert b"needs a newer release of Fedward; upgrade this installation" in done.stdout
+
+
+@pytest.mark.parametrize(("rounds", "is_frozen"), [(1, False), (2, False), (3, True)])
+def test_rounds_that_are_too_few_for_a_linear_head_fine_tune(rounds, is_frozen):
+    assert architecture_of(plan_for(hospital(), rounds={"count": rounds}).model).is_frozen == is_frozen
+
+
+@pytest.mark.parametrize(
+    ("shapes", "given", "side"),
+    [
+        ([(1024, 1024)], {}, 224),
+        ([(2048, 2048)], {}, 448),
+        ([(3000, 4000)], {}, 672),
+        ([(9000, 9000)], {}, 672),
+        ([(3000, 4000), (600, 800)], {}, 224),
+        ([(3000, 4000)], {"training": {"batchSize": 24}}, 448),
+        ([(3000, 4000)], {"model": {"network": {"name": "MobileNetV3"}}}, 672),
+        ([(3000, 4000)], {"training": {"penalties": [1]}}, 224),
+        ([(3000, 4000)], {"has_gpu": False, "rounds": {"count": 1}}, 224),
+    ],
+)
+def test_large_pictures_keep_more_pixels_at_full_as_far_as_a_batch_fits(shapes, given, side):
+    plan = plan_for(*(hospital(shape=shape) for shape in shapes), **{"has_gpu": True} | given)
+    assert plan.training.patch == (side, side)
