@@ -305,8 +305,18 @@ class Run:
         """
         while True:
             await asyncio.sleep(_POLL_S)
-            if any(not site.last_seen for site in self.history.status.sites):
+            if self._maybe_preparing():
                 self._show()
+
+    def _maybe_preparing(self) -> list[str]:
+        """Return the sites that may be reading their cases. An external site connects meanwhile, if that takes long."""
+        is_external = self.attempt.plan.is_external
+        started = (site for site in self.history.status.sites if site.name in self.sites)
+        return [
+            site.name
+            for site in started
+            if not site.last_seen or (is_external(site.name) and site.progress.stage == "wait")
+        ]
 
     def _start(self, commands: Commands) -> dict[str, _Task]:
         """Start everything at once; each process waits for what it needs."""
@@ -416,8 +426,7 @@ class Run:
 
     def _show(self) -> None:
         status = self.history.status
-        away = (site.name for site in status.sites if not site.last_seen)
-        shares = {site: prepared_share(self.folder.program(site)) for site in away}
+        shares = {site: prepared_share(self.folder.program(site)) for site in self._maybe_preparing()}
         self.view.show(with_preparation(of_status(self.attempt.plan, status), shares))
 
     def _crashed(self, crash: Crash) -> None:

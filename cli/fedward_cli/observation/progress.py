@@ -116,11 +116,14 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
 
 
 def with_preparation(progress: Progress, shares: Mapping[str, float | None]) -> Progress:
-    """Add the share of prepared cases to the sites that have not connected yet."""
+    """Add the share of prepared cases to the sites that have not connected yet, or are still preparing."""
     sites = []
     for site in progress.sites:
-        share = shares.get(site.name) if site.state == "Absent" else None
-        sites.append(site if share is None else replace(site, stage=PREPARE, fraction=share))
+        share = shares.get(site.name)
+        if share is not None and (site.state == "Absent" or (site.state == "Attending" and share < 1)):
+            sites.append(replace(site, stage=PREPARE, fraction=share))
+        else:
+            sites.append(site)
     return replace(progress, sites=tuple(sites))
 
 

@@ -196,9 +196,9 @@ class SiteClient:
             if message.WhichOneof("body") == kind:
                 return getattr(message, kind)
 
-    async def heartbeat(self):
+    async def heartbeat(self, message=None):
         connections, now = self.bench.job.connections, self.bench.clock.now()
-        await self.stream.write(pb.SiteMessage(heartbeat=pb.Heartbeat()))
+        await self.stream.write(message or pb.SiteMessage(heartbeat=pb.Heartbeat()))
         async with connections.received:
             await connections.received.wait_for(lambda: connections.of(self.name).seen_at == now)
 

@@ -155,3 +155,11 @@ def test_a_site_gets_as_many_gpus_as_it_offers_within_the_jobs_range(offered, ve
     model = {"script": {"configMap": "code", "processes": 4}}
     wanted = spec(model=model, resources={"gpu": {"upTo": 4}})
     assert resources.gpus_at(wanted, FederatedSiteStatus(gpus=offered, version=version)) == gpus
+
+
+def test_only_a_deadline_that_the_user_has_set_ends_a_test_that_advances():
+    def arguments(**rounds):
+        job = resources.aggregator_job(OWNER, spec(rounds={"count": 1, **rounds}), 1, SETTINGS)
+        return job["spec"]["template"]["spec"]["containers"][0]["args"]
+
+    assert arguments(deadline="30m") == [*arguments(), "--firm-deadline"]
