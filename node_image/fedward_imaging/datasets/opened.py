@@ -1,0 +1,386 @@
+"""A data set before and after its scans are read. Get one from `opening`, which also opens pools."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from itertools import compress
+from pathlib import Path
+from typing import Any, Generic, TypeAlias
+
+from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, T, notice_about
+from fedward_imaging.datasets.common_grid import with_common_grid
+from fedward_imaging.datasets.description import check_file_names
+from fedward_imaging.datasets.discovery.classified import find_any
+from fedward_imaging.datasets.excluded_copies import Originals
+from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
+from fedward_imaging.datasets.near_copies.cases import NearCopies
+from fedward_imaging.datasets.record.entries import (
+    open_record,
+)
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.declared import with_fault_as_notice
+from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
+from fedward_imaging.datasets.splits.notices import notices_of
+from fedward_imaging.datasets.splits.patients import case_patients, group_cases
+from fedward_imaging.datasets.splits.set_aside import set_aside
+from fedward_imaging.datasets.splits.split import declared_splits, shared_lots, split_cases
+from fedward_imaging.datasets.tasks import find_labelled
+from fedward_imaging.datasets.unread.search import Unread, find_unread, misnamed_description
+from fedward_imaging.progress import phase
+from fedward_protocol.datasets.enrolment import Enrolment
+from fedward_protocol.datasets.inspection import Inspection, Problem
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.opt_out_matching import Matches, match_lines
+from fedward_protocol.reasons import Reason, RefusedError
+
+Reader: TypeAlias = Callable[[Folder], list[Checked[T]]]
+"""Reads and checks every case of a folder, which holds only the cases that may be read."""
+
+_NOT_READ = RefusedError(Reason.CASE_UNREADABLE, "the case is not in the job's cohort")
+
+
+class Exclusion(StrEnum):
+    """Why a case is never used, such as an opt-out. If several reasons hold, the one listed first here is given."""
+
+    OPTED_OUT = "its patient has opted out, or may be meant by an unclear opt-out"
+    SET_ASIDE = "it is set aside"
+    NO_CLASS = "it has no class"
+    TEST_SCAN = "it is listed as a test scan whose labels are not read"
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredCase:
+    """A case with its patient, its split and any reason to exclude it, as far as known without reading the scan.
+
+    Attributes:
+        split: "training", "validation" or "test"; "" if the data set's own split omits the case, or reserves another
+            case of its patient for validation or test; None if the job chooses the split at random.
+    """
+
+    case: Case
+    patient: str
+    split: str | None
+    exclusion: Exclusion | None
+
+
+@dataclass(frozen=True, slots=True)
+class PlacedCase(Generic[T]):
+    """A case that has been read and checked, with its final patient and split.
+
+    Attributes:
+        patient: Cases with equal images have one patient, whatever the data set declares.
+        split: "training", "validation", "test", or "" if the case is not used.
+    """
+
+    checked: Checked[T]
+    patient: str
+    split: str
+
+    @property
+    def case(self) -> Case:
+        return self.checked.case
+
+
+def find_folder(root: Path, selection: Selection) -> Folder:
+    """Find all cases in a folder. Only a `Dataset` says which of them may be used.
+
+    Raises:
+        RefusedError: as `open_dataset`.
+    """
+    try:
+        with phase("finding the cases"), open_record(root):
+            found = _find(root, selection)
+    except RefusedError as refused:
+        # The reason stays, so that a program can still use a folder that only it can read.
+        check_file_names(root, refused.reason)
+        if refused.reason is Reason.DATASET_FORMAT_UNKNOWN and (misnamed := misnamed_description(root)):
+            raise misnamed.error(refused.reason) from refused
+        raise
+    check_file_names(root, Reason.MALFORMED)
+    return found
+
+
+def _find(root: Path, selection: Selection) -> Folder:
+    layout = selection.data.format
+    if selection.task is None and not selection.targets:
+        return find_any(root, layout)
+    return find_labelled(root, selection.targets, layout, selection.task)
+
+
+class Dataset:
+    """A data set whose patients, opt-outs and exclusions are known, but whose scans have not been read yet.
+
+    Attributes:
+        folder: All that was found, also the excluded cases. Take cases from `declared` or `check` instead.
+        channels: The channels that are read.
+        enrolment: Restricts the cases to the cohort of the job in which this process runs, if there is one.
+        opt_outs: The patients whom each line of the opt-outs means.
+        set_aside: The names of the cases that the hospital has excluded by hand.
+    """
+
+    def __init__(self, found: Folder, selection: Selection) -> None:
+        assert found.root is not None
+        data = selection.data
+        self._root = found.root
+        self.selection = selection
+        self.channels = selection.channels or found.channels
+        self.folder = with_common_grid(found)
+        if selection.may_lack_channels:
+            self.folder = with_incomplete_cases(self.folder, self.channels)
+        self._patients = case_patients(self.folder, data)
+        self.enrolment = Enrolment(found.root, has_test=bool(data.test_fraction), is_external=selection.is_external)
+        check_consent_in_workbooks(self.folder)
+        self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.folder.cases, self._patients)))
+        if self.enrolment.has_begun():
+            self.folder = with_fault_as_notice(self.folder)
+        self.opt_outs = self.enrolment.matches
+        self.set_aside = set_aside(self.folder)
+        self._copies: dict[str, Exclusion] = {}
+        self._originals = self._excluded_originals()
+        others = (case for case, _ in self._without_opt_outs() if case.name not in self.set_aside)
+        self.exclude_copies(self._originals.with_similar_files(others))
+        self._erase_departed()
+
+    def declared(self) -> list[DeclaredCase]:
+        """Return every case with its patient, its declared split and any reason to exclude it.
+
+        The separate test scans that dataset.json lists come last. A job's cohort has no effect on the result.
+
+        Raises:
+            RefusedError: MALFORMED if the data set's split cannot be followed.
+        """
+        data = self.selection.data
+        opted_out = self.opt_outs.excluded
+        splits = declared_splits(self.folder, data)
+        cases = [
+            DeclaredCase(case, patient, split, Exclusion.OPTED_OUT if patient in opted_out else self._exclusion(case))
+            for case, patient, split in zip(self.folder.cases, self._patients, splits, strict=True)
+        ]
+        opted_out = self.opt_outs_with_test_scans().excluded
+        for case, patient in self._test_scans():
+            exclusion = Exclusion.OPTED_OUT if patient in opted_out else Exclusion.TEST_SCAN
+            cases.append(DeclaredCase(case, patient, TEST, exclusion))
+        return cases
+
+    def opt_outs_with_test_scans(self) -> Matches:
+        """Return the patients whom each opt-out line names, searching the test scans that dataset.json lists too.
+
+        The built-in tasks never read those scans, but a researcher's program may.
+        """
+        scans = self._test_scans()
+        if not (scans and self.opt_outs.verdicts):
+            return self.opt_outs
+        pairs = [*zip(self.folder.cases, self._patients, strict=True), *scans]
+        lines = [each.line for each in self.opt_outs.verdicts]
+        among_all = match_lines(lines, (candidate_of(case, patient).named(self._root) for case, patient in pairs))
+        by_line = {each.line: each for each in among_all.verdicts}
+        verdicts = (by_line.get(each.line, each) if each.fits_no_case else each for each in self.opt_outs.verdicts)
+        return Matches(tuple(verdicts))
+
+    def opt_out_notices(self) -> list[Notice]:
+        """Warn about the lines of the opt-out list that name no patient, or several, and about unlisted copies."""
+        copies = notice_about(
+            self.copies(Exclusion.OPTED_OUT),
+            NoticeCode.OPT_OUT_UNCLEAR,
+            "a scan of a patient who has opted out also exists under another name, whose cases are left out too",
+            "Add these cases to the opt-outs. Otherwise they are used again once the first scan is deleted.",
+        )
+        return [*opt_out_notices(self.folder, self.selection.data, self.opt_outs), *copies]
+
+    def copies(self, exclusion: Exclusion) -> list[str]:
+        """Return the names of the cases that an exclusion reaches only because they repeat an excluded case.
+
+        Copied files are known from the start. `check` adds those with the same voxels in other bytes.
+        """
+        return sorted(name for name, each in self._copies.items() if each is exclusion)
+
+    def unread_declarations(self) -> Iterator[Unread]:
+        """Yield the files that are not read, although they may exclude a case that is used."""
+        declared = self.declared()[: len(self.folder.cases)]
+        cases = [replace(each.case, patient=each.patient) for each in declared]
+        are_members = self.enrolment.are_used([candidate_of(each.case, each.patient) for each in declared])
+        unused = {
+            each.case.name
+            for each, is_member in zip(declared, are_members, strict=True)
+            if each.exclusion or (each.split == "" and not (is_member or self.selection.is_external))
+        }
+        return find_unread(self._root, self.folder, cases, unused)
+
+    def check(self, read: Reader[T]) -> CheckedDataset[T]:
+        """Read the cases that may be used, and split their patients.
+
+        Raises:
+            RefusedError: before any case is read, if the data set lacks a channel, its split cannot be followed, a
+                file with exclusions is not read, or every case is excluded.
+        """
+        self.check_channels()
+        if unread := next(self.unread_declarations(), None):
+            raise unread.error()
+        wanted = self._wanted()
+        results = iter(read(replace(self.folder, cases=tuple(compress(self.folder.cases, wanted)))))
+        # The others count as unusable, so that they keep their rank in the split and no other patient moves.
+        checked = [
+            next(results) if is_wanted else Checked(case, problem=_NOT_READ)
+            for case, is_wanted in zip(self.folder.cases, wanted, strict=True)
+        ]
+        self.exclude_copies(checked)
+        if any(map(self.copies, Exclusion)):
+            pairs = zip(checked, self._wanted(), strict=True)
+            checked = [each if is_wanted else Checked(each.case, problem=_NOT_READ) for each, is_wanted in pairs]
+        return self._placed(checked)
+
+    def check_channels(self) -> None:
+        """Raise RefusedError (MODALITY_MISSING) if the data set lacks a channel that is read."""
+        check_offered(self.folder, self.channels)
+
+    def exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
+        """Exclude those of the checked cases that repeat an excluded case."""
+        of_opted_out, of_set_aside = self._originals.copies_among(checked)
+        self._copies |= dict.fromkeys(of_set_aside, Exclusion.SET_ASIDE)
+        # Cases with equal images are one patient's, so the other visits of the copy leave too.
+        others = self._without_opt_outs()
+        patients = {patient for case, patient in others if case.name in of_opted_out}
+        self._copies |= {case.name: Exclusion.OPTED_OUT for case, patient in others if patient in patients}
+        if of_opted_out:
+            self._erase_departed()
+
+    def notices_about(self, checked: Sequence[Checked[Any]]) -> list[Notice]:
+        """Return the warnings about the files, the patients and the split, once the cases have been checked."""
+        return notices_of(self.folder, checked, self.selection.data)
+
+    def _placed(self, checked: Sequence[Checked[T]]) -> CheckedDataset[T]:
+        """Give each checked case its final patient and split."""
+        data = self.selection.data
+        patients = case_patients(self.folder, data, checked)
+        near_copies = NearCopies.among(checked, patients, self._root)
+        groups = near_copies.groups() if self.selection.joins_near_copies else []
+        drawn_with = shared_lots(self.folder, data, patients, groups)
+        if self.selection.is_external:
+            splits = [TEST if each.is_usable else "" for each in checked]
+        else:
+            splits = split_cases(self.folder, checked, data, self.selection.seed, drawn_with)
+        return CheckedDataset(self, list(map(PlacedCase, checked, patients, splits)), near_copies, drawn_with)
+
+    def _erase_departed(self) -> None:
+        """Erase from the record the files that are gone, and those of the patients who have opted out."""
+        staying = (
+            case for case, _ in self._without_opt_outs() if self._copies.get(case.name) is not Exclusion.OPTED_OUT
+        )
+        files = [path for case in staying for path in case.files]
+        if not self.opt_outs.verdicts:  # otherwise a file that only another task reads may be such a patient's
+            files += self.folder.unused
+        with open_record(self._root) as record:
+            record.keep_only(files)
+
+    def _test_scans(self) -> list[tuple[Case, str]]:
+        """Return the test scans that dataset.json lists and that are not in `folder.cases`, each with its patient."""
+        known = {(case.name, case.image_files) for case in self.folder.cases}
+        scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
+        return list(zip(scans, group_cases(scans, self.selection.data.patient_pattern), strict=True))
+
+    def _without_opt_outs(self) -> list[tuple[Case, str]]:
+        """Return the cases whose patients have not opted out, each with its patient."""
+        opted_out = self.opt_outs.excluded
+        pairs = zip(self.folder.cases, self._patients, strict=True)
+        return [(case, patient) for case, patient in pairs if patient not in opted_out]
+
+    def _excluded_originals(self) -> Originals:
+        patients = self.opt_outs_with_test_scans().excluded
+        pairs = [*zip(self.folder.cases, self._patients, strict=True), *self._test_scans()]
+        opted_out = [case for case, patient in pairs if patient in patients and case.images]
+        aside = [case for case in self.folder.cases if case.name in self.set_aside]
+        return Originals(self.folder, self.channels, opted_out, aside)
+
+    def _exclusion(self, case: Case) -> Exclusion | None:
+        if case.name in self._copies:
+            return self._copies[case.name]
+        if case.name in self.set_aside:
+            return Exclusion.SET_ASIDE
+        is_counted_for_class = self.selection.counts_other_classes and case.has_other_class
+        is_counted_for_row = self.selection.counts_empty_targets and bool(case.lines)
+        if self.folder.is_unclassified(case) and not (is_counted_for_class or is_counted_for_row):
+            return Exclusion.NO_CLASS
+        return None
+
+    def _wanted(self) -> list[bool]:
+        """Return for each case whether it is read."""
+        exclusions = [each.exclusion for each in self.declared()[: len(self.folder.cases)]]
+        of_enrolled = set(compress(exclusions, self._is_enrolled))
+        if None not in of_enrolled:
+            raise RefusedError(Reason.DATASET_EMPTY, *self._why_empty(of_enrolled))
+        return [is_enrolled and each is None for each, is_enrolled in zip(exclusions, self._is_enrolled, strict=True)]
+
+    def _why_empty(self, exclusions: set[Exclusion | None]) -> tuple[str, str]:
+        """Return the error's cause and remedy for a data set whose cases are all excluded, for example by opt-outs."""
+        if Exclusion.SET_ASIDE in exclusions:
+            return "all cases are set aside", 'shorten "setAside" in dataset.json'
+        if Exclusion.NO_CLASS in exclusions:
+            return "no case of the job has a class", "restore the labels, or add some"
+        if unclear := next((each for each in self.opt_outs.objections() if each.held), None):
+            return f"no case can be used because of {unclear.message}", ""
+        return (
+            f"none of {len(self.folder.cases)} cases can be used: their patients have opted out, or they were added "
+            "or renamed after the job began",
+            "restore the data, or start a new job",
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedDataset(Generic[T]):
+    """A data set that has been read and split, as a new job would split it.
+
+    Attributes:
+        cases: One for each case of the folder. An excluded case counts as unusable.
+        drawn_with: For each patient who stays with near copies in a drawn split, the name that stands for their group.
+            They remain different patients for opt-outs, counts and privacy.
+    """
+
+    dataset: Dataset
+    cases: Sequence[PlacedCase[T]]
+    near_copies: NearCopies = field(default_factory=NearCopies)
+    drawn_with: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def read(self) -> list[Checked[T]]:
+        """The outcome of reading and checking each case that was not excluded."""
+        return [each.checked for each in self.cases if each.checked.problem is not _NOT_READ]
+
+    @property
+    def unusable(self) -> list[PlacedCase[T]]:
+        """The cases that were not excluded, but cannot be used."""
+        return [each for each in self.cases if each.checked.problem not in (None, _NOT_READ)]
+
+    @property
+    def used(self) -> list[PlacedCase[T]]:
+        """The cases that are assigned to training, validation or test."""
+        return [each for each in self.cases if each.split]
+
+    def notices(self) -> list[Notice]:
+        """Return the warnings about the files, the patients and the split."""
+        dataset = self.dataset
+        copies = notice_about(
+            dataset.copies(Exclusion.SET_ASIDE),
+            NoticeCode.CASES_REPEATED,
+            "cases are copies of cases that are set aside, and are left out too",
+            'Remove the copies. To use such a case once, take it out of "setAside".',
+        )
+        return [*dataset.notices_about([each.checked for each in self.cases]), *copies, *self.near_copies.notices()]
+
+    def counts(self) -> Inspection:
+        """Return how many cases were read, are labelled and are usable, and how often each problem occurs.
+
+        Cases that are duplicates of another case are not counted.
+        """
+        distinct = [each for each in self.read if each.copy_of is None]
+        problems = Counter(Problem(each.problem.reason.value) for each in distinct if each.problem is not None)
+        problems[Problem.FOLDER_UNREADABLE] = self.dataset.folder.unopened
+        return Inspection(
+            cases=len(distinct),
+            labelled=sum(each.values is not None for each in distinct),
+            complete=sum(each.is_usable for each in distinct),
+            # Sorted, because the order in which they were found is the order of the cases' names.
+            problems={problem: count for problem, count in sorted(problems.items()) if count},
+        )
