@@ -97,6 +97,8 @@ class Run:
     def history(self, *, overall: bool = False) -> list[Measurement]:
         """Return the validation metrics of all rounds and sites, as rows.
 
+        With `evaluation.sampleFraction`, they cover the sites' samples, and only the metric that chooses the model.
+
         Args:
             overall: return the scores of all sites together instead, as in the report's curves. Their `site` is empty.
         """

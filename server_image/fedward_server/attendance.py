@@ -174,10 +174,10 @@ def _posted(site: str, post: pb.MaskingPost, state: JobState, now: float) -> eve
 
 def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float) -> events.SiteEvaluated | None:
     check_not_dismissed(site, state)
-    if not state.awaits_validation(site):
+    if not state.awaits_validation(site) or evaluation.sample != state.awaits_samples:
         return None
-    if state.latest is None or evaluation.model_digest != state.latest.digest:
-        raise RefusedError(Reason.WRONG_MODEL, "an evaluation of another model than the last")
+    if state.latest is None or state.validated is None or evaluation.model_digest != state.validated.digest:
+        raise RefusedError(Reason.WRONG_MODEL, "an evaluation of another model than the requested one")
     return events.SiteEvaluated(
         at=now,
         site=site,
@@ -185,6 +185,7 @@ def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float
         metrics=read_metrics(evaluation.metrics),
         seconds=evaluation.evaluate_seconds,
         summaries=read_summaries(evaluation.summaries),
+        delivered=state.validated if state.are_samples_compared else None,
     )
 
 

@@ -260,6 +260,8 @@ def _decide_evaluation(
     awaited = set(missing) - state.failed_sites.keys()
     advanced_at = max((at for site, at in advanced.items() if site in awaited), default=state.opened_at)
     verdict = rule(_delivery(state, arrived, away), rounds, max(state.opened_at, advanced_at), now)
+    if state.awaits_samples:
+        return _act_on(verdict, events.SamplesCompared(at=now, missing=missing), state)
     ending = events.ModelSelected if state.plan.test_sites else events.JobCompleted
     return _act_on(verdict, ending(at=now, missing=missing), state)
 

@@ -208,7 +208,7 @@ class BudgetsSpent(Event):
 
 
 class SiteEvaluated(Event):
-    """A site evaluated the last model."""
+    """A site evaluated the last model or, after `SamplesCompared`, the best one."""
 
     kind: Literal["SiteEvaluated"] = "SiteEvaluated"
     site: str
@@ -219,6 +219,18 @@ class SiteEvaluated(Event):
     """The bytes that the site downloaded for this evaluation; 0 stands for one whole model."""
     summaries: bytes = Field(b"", exclude_if=lambda value: not value)
     """A serialised `Summaries` message."""
+    delivered: Model | None = Field(None, exclude_if=lambda value: value is None)
+    """The best model, if that was evaluated after `SamplesCompared`. `round` is still the job's last."""
+
+
+class SamplesCompared(Event):
+    """The last model has been scored on the sites' samples. They now validate the best one on all their patients.
+
+    `missing` names the sites that sent no score of the last model.
+    """
+
+    kind: Literal["SamplesCompared"] = "SamplesCompared"
+    missing: tuple[str, ...]
 
 
 class ModelSelected(Event):
@@ -276,6 +288,7 @@ AnyEvent = (
     | ModelMade
     | BudgetsSpent
     | SiteEvaluated
+    | SamplesCompared
     | ModelSelected
     | SiteTested
     | JobCompleted

@@ -217,13 +217,17 @@ def _contributed_round(state: JobState, site: str) -> int | None:
     return part.update.round if part else 0
 
 
-def _test_instruction(state: JobState, site: str, best: events.Model) -> pb.Evaluate:
+def _evaluate_best(state: JobState, site: str, best: events.Model) -> pb.Evaluate:
     contributed = _contributed_round(state, site)
     if contributed is not None and state.best_parts is not None:
         contributed = state.best_parts.get(site, 0)
-    instruction = pb.Evaluate(
-        model=model_ref(best), contributed_round=contributed, test=True, thresholds=state.thresholds
-    )
+    return pb.Evaluate(model=model_ref(best), contributed_round=contributed)
+
+
+def _test_instruction(state: JobState, site: str, best: events.Model) -> pb.Evaluate:
+    instruction = _evaluate_best(state, site, best)
+    instruction.test = True
+    instruction.thresholds.update(state.thresholds)
     if state.plan.evaluation.train_alone and state.initial is not None and not state.plan.is_external(site):
         instruction.initial.CopyFrom(model_ref(state.initial))
     return instruction
@@ -251,8 +255,13 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
             return pb.HubMessage(train=train)
         case Phase.EVALUATING if state.best is not None and site in state.untested_sites:
             return pb.HubMessage(evaluate=_test_instruction(state, site, state.best))
+        case Phase.EVALUATING if (
+            state.best is not None and state.are_samples_compared and state.awaits_validation(site)
+        ):
+            return pb.HubMessage(evaluate=_evaluate_best(state, site, state.best))
         case Phase.EVALUATING if latest is not None and state.awaits_validation(site):
-            return pb.HubMessage(evaluate=pb.Evaluate(model=model_ref(latest), contributed_round=contributed))
+            last = pb.Evaluate(model=model_ref(latest), contributed_round=contributed, sample=state.awaits_samples)
+            return pb.HubMessage(evaluate=last)
         case Phase.COMPLETED if state.best is not None:
             return pb.HubMessage(finish=pb.Finish(model=model_ref(state.best), thresholds=state.thresholds))
     return pb.HubMessage(wait=pb.Wait(why=why))
@@ -295,6 +304,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         evaluated_round=state.evaluated_round,
         thresholds=state.thresholds,
         best_score=state.best_score,
+        is_sample=state.plan.compares_on_samples and state.tested is None and state.phase is not Phase.COMPLETED,
     )
     if state.latest is not None:
         status.latest.CopyFrom(model_ref(state.latest))
@@ -394,7 +404,7 @@ class History:
             case events.ModelMade():
                 self._digest = event.model.digest
             case events.SiteEvaluated():
-                yield _evaluation(event)
+                yield _validation_of(event.delivered, event) if event.delivered else _evaluation(event)
             case events.SiteTested():
                 evaluation = pb.Evaluation.FromString(event.evaluation)
                 test = pb.SiteTest(site=event.site, evaluation=evaluation, round=event.round, received_at=event.at)
@@ -426,6 +436,8 @@ def round_of(observation: pb.Observation) -> int:
         return observation.round_closed.round
     if observation.WhichOneof("body") == "site_test":
         return observation.site_test.round
+    if observation.WhichOneof("body") == "site_validation":
+        return observation.site_validation.round
     return observation.site_round.round
 
 
@@ -464,3 +476,15 @@ def _evaluation(event: events.SiteEvaluated) -> pb.Observation:
             nbytes_down=event.nbytes_down,
         )
     )
+
+
+def _validation_of(delivered: events.Model, event: events.SiteEvaluated) -> pb.Observation:
+    evaluation = pb.Evaluation(
+        round=delivered.round,
+        model_digest=delivered.digest,
+        metrics=metrics_map(event.metrics),
+        evaluate_seconds=event.seconds,
+        summaries=_summaries_message(event.summaries),
+    )
+    validation = pb.SiteTest(site=event.site, evaluation=evaluation, round=event.round, received_at=event.at)
+    return pb.Observation(site_validation=validation)

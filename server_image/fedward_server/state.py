@@ -128,7 +128,7 @@ class JobState:
     metric_names: frozenset[str] = frozenset()
     """The names of the exported metrics: the plan's metric, and those that sites reported first, up to a limit."""
     evaluations: Mapping[str, events.SiteEvaluated] = field(default_factory=dict)
-    """The evaluations of the last model."""
+    """The evaluations of the model `validated`."""
     sites: Mapping[str, Site] = field(default_factory=dict)
     failure: events.JobFailed | None = None
     last_event_at: float = 0.0
@@ -152,6 +152,18 @@ class JobState:
     """The sites whose spent privacy budgets have ended the training."""
     is_test_reopened: bool = False
     """Whether the job has completed before, and was started again for its missing tests."""
+    are_samples_compared: bool = False
+    """Whether the best model has been chosen on samples of the validation patients, and can no longer change."""
+
+    @property
+    def awaits_samples(self) -> bool:
+        """Whether the sites still score their samples, and not all their validation patients."""
+        return self.plan.compares_on_samples and not self.are_samples_compared
+
+    @property
+    def validated(self) -> events.Model | None:
+        """The model that the sites validate once the training has ended."""
+        return self.best if self.are_samples_compared else self.latest
 
     @property
     def thresholds(self) -> dict[str, float]:
@@ -297,6 +309,8 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
             return _end_training(state, event)
         case events.SiteEvaluated():
             return _take_evaluation(state, event)
+        case events.SamplesCompared():
+            return replace(_score_last(state), are_samples_compared=True, evaluations={}, opened_at=event.at)
         case events.ModelSelected():
             return replace(_score_last(state), tested=frozenset(), opened_at=event.at)
         case events.SiteTested():
@@ -399,7 +413,18 @@ def _close_round(state: JobState, event: events.RoundClosed) -> JobState:
 
 def _score_last(state: JobState) -> JobState:
     reports = {site: state.evaluations[site] for site in state.plan.sites if site in state.evaluations}
+    if state.are_samples_compared:
+        return _score_delivered(state, reports)
     return _score(state, state.latest, reports)
+
+
+def _score_delivered(state: JobState, reports: Mapping[str, Evaluated]) -> JobState:
+    """Replace all scores of samples by the best model's scores on all validation patients. The choice stands."""
+    sites = {
+        name: site if WITHHELD in site.metrics else replace(site, metrics={}) for name, site in state.sites.items()
+    }
+    unscored = _select_anew(replace(state, sites=sites), state.best)
+    return replace(_score(unscored, state.best, reports), best_parts=state.best_parts)
 
 
 def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
@@ -465,6 +490,8 @@ def _end_training(state: JobState, event: events.BudgetsSpent) -> JobState:
     )
     if state.best_score is None:
         return state
+    if state.evaluated_round and state.awaits_samples:
+        return replace(state, are_samples_compared=True)
     if state.evaluated_round:
         return replace(state, tested=frozenset())
     return _select_anew(state, state.latest)

@@ -28,6 +28,7 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
     """Return the sites' evaluations of `model`, by split and site. Evaluations of other rounds' models are ignored."""
     found: Evaluations = {split: {} for split in SPLITS}
     summaries = history.summaries(model.round)
+    summaries |= {site: Summaries.read(each.summaries) for site, each in history.validation_of_best().items()}
     for site in sites:
         if site.metrics or site.name in summaries:
             own = summaries.get(site.name, Summaries())
@@ -69,6 +70,18 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
         if lacking := _lacking(_averaged(sites), regions, "finite value"):
             yield f"some means ({split}) leave out {lacking}"
         yield from _hidden_by_noise(split, sites) if plan.evaluation.noise else _unpooled(split, sites)
+
+
+def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
+    """Yield a sentence if a completed job lacks all scores of its samples, or all of its delivered model."""
+    metric = plan.evaluation.metric
+    if not any(metric in record.metrics for record in history.records):
+        yield Advice(
+            f"no site reported {metric} for its sample of the validation patients, so the model is the last one",
+            "set evaluation.sampleFraction to 1",
+        )
+    if metric not in history.status.metrics:
+        yield f"no site reported the delivered model's {metric} on all its validation patients"
 
 
 def departures(history: History) -> Iterator[str]:

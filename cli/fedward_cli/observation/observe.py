@@ -120,6 +120,7 @@ class History:
         closed: The closed rounds by number.
         status: The latest status.
         tests: The sites' evaluations on their test patients, by site and the model's digest.
+        validations: Likewise those of the delivered model on all validation patients, if `records` are of samples.
     """
 
     def __init__(self, out: Path) -> None:
@@ -135,6 +136,7 @@ class History:
         self.closed: dict[int, pb.RoundClosed] = {}
         self.status = pb.JobStatus()
         self.tests: dict[tuple[str, bytes], pb.Evaluation] = {}
+        self.validations: dict[tuple[str, bytes], pb.Evaluation] = {}
         # Too large for the files, and not needed there: the aggregator repeats them to each new observer.
         self._summaries: dict[int, dict[str, bytes]] = {}
 
@@ -142,6 +144,11 @@ class History:
         """Return, by site, the sums and histograms of the validation scores for the model of this round."""
         stored = sorted(self._summaries.get(model_round, {}).items())
         return {site: Summaries.read(pb.Summaries.FromString(content)) for site, content in stored}
+
+    def validation_of_best(self) -> dict[str, pb.Evaluation]:
+        """Return, by site, the best model's validation on all patients, in a job that has chosen it on samples."""
+        best = self.status.best.digest
+        return {site: self.validations[site, digest] for site, digest in sorted(self.validations) if digest == best}
 
     def take(self, observation: pb.Observation) -> ClosedRound | None:
         """Record one message from the aggregator: the job's status, a site's round or test, or the closing of a round.
@@ -161,6 +168,9 @@ class History:
             case "site_test":
                 test = observation.site_test
                 self.tests[test.site, test.evaluation.model_digest] = test.evaluation
+            case "site_validation":
+                validation = observation.site_validation
+                self.validations[validation.site, validation.evaluation.model_digest] = validation.evaluation
             case "round_closed":
                 return self._close(observation.round_closed)
         self._write_complete()

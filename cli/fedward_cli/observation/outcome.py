@@ -20,8 +20,8 @@ from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.folders.stripping import strip_weights
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.observation import losses, unchanged
-from fedward_cli.observation.evaluations import departures, evaluations_of, gaps
-from fedward_cli.observation.observe import History
+from fedward_cli.observation.evaluations import departures, evaluations_of, gaps, gaps_of_samples
+from fedward_cli.observation.observe import History, means
 from fedward_cli.records import (
     METRICS,
     ROUNDS,
@@ -47,8 +47,10 @@ from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.estimates import roc
 from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.overall import direction_warning
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -82,6 +84,8 @@ def result_of(
     sites = tuple(_site(name, plan, history, model_round, ending, image) for name in plan.sites)
     by_site = {site.name: site.metrics for site in sites}
     pooled_auc = pooled_aucs(history.records).get(model_round)
+    if validations := history.validation_of_best().values():
+        pooled_auc = roc.pooled_auc(Summaries.read(each.summaries).histograms for each in validations)
     noisy = pooled(each.noisy for each in history.summaries(model_round).values())
     noisy_metrics = {name: value for name, (value, _) in noisy.scores().items()}
     exact_score = overall_score(plan.evaluation.metric, by_site.values(), pooled_auc)
@@ -107,7 +111,9 @@ def result_of(
     unmeasured = [Problem.of(NOT_EVALUATED, text) for text in departures(history)]
     is_reported = plan.evaluation.metric in status.metrics
     is_expected = plan.evaluation.metric and plan.data.validation_fraction
-    if ending.state == "Completed" and is_expected and not (is_reported or noisy):
+    if ending.state == "Completed" and plan.compares_on_samples:
+        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps_of_samples(plan, history)]
+    elif ending.state == "Completed" and is_expected and not (is_reported or noisy):
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
@@ -138,6 +144,7 @@ def result_of(
             may_lack_channels=bool(plan.training.channel_dropout),
             has_local_tensors=bool(plan.model.local),
             is_validated_once=plan.evaluation.every >= plan.rounds.count > 0 and not plan.model.initial,
+            sample_fraction=plan.evaluation.sample_fraction if plan.compares_on_samples else None,
         ),
         **task_field,
         seed=plan.seed,
@@ -223,6 +230,9 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
     took_part = any(record.round == last for record in records) or any(site == name for site, _ in history.tests)
     has_finished = history.status.state == "Completed" and took_part
     measured = [record.metrics for record in records if record.evaluated_round == model_round and record.metrics]
+    if plan.compares_on_samples:  # the score of a sample must not pass for that of all patients
+        validation = history.validation_of_best().get(name)
+        measured = [means(validation.metrics)] if validation else []
     refused = sum(record.update.is_refused for record in records if record.update)
     return SiteResult(
         name=name,

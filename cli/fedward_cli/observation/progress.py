@@ -54,6 +54,7 @@ class Progress:
         started: When this attempt started, in ISO 8601.
         label: The display name of `value`, if it is not `metric`. A mean of AUCs ends in `_mean_of_sites`.
         evaluated_round: The round of the model on which `value` was measured; 0 for the initial model, None if unknown.
+        is_sample: Whether the values are those of samples of the validation patients.
         trains_alone: Whether each site repeats the rounds alone, while the job is in the state Evaluating.
     """
 
@@ -72,6 +73,7 @@ class Progress:
     label: str = field(default="", compare=False)
     evaluated_round: int | None = None
     trains_alone: bool = False
+    is_sample: bool = False
 
     @property
     def is_comparing(self) -> bool:
@@ -97,6 +99,7 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
         value=dict(status.metrics).get(metric),
         evaluated_round=_evaluated_round(status),
         trains_alone=bool(plan.evaluation.train_alone),
+        is_sample=status.is_sample,
         sites=tuple(
             SiteProgress(
                 site.name,

@@ -150,6 +150,8 @@ class Network(Record):
     has_local_tensors: bool = False
     is_validated_once: bool = False
     """Whether the sites validated a trained model only after the last round, and not after each round."""
+    sample_fraction: float | None = Field(None, exclude_if=lambda value: value is None)
+    """The share of a large site's validation patients that the scores by round cover; None if they cover all."""
 
 
 class TaskRecord(Record):

@@ -16,7 +16,7 @@ from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.traits import Trait
-from fedward_protocol.label_check.verdicts import NO_FAULT, WARNINGS
+from fedward_protocol.label_check.verdicts import NO_FAULT, ONLY_A_SAMPLE, WARNINGS
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
@@ -389,6 +389,8 @@ def _checked_labels(result: Result) -> Iterator[str]:
             text = (
                 "No fault was found that many labels share. Single ones may be wrong." if is_sound else verdict.detail
             )
+            if is_sound and ONLY_A_SAMPLE in verdict.detail:
+                text += f" {ONLY_A_SAMPLE}"
             sites.setdefault(text, []).append(site.name)
     yield from (f"Check of labels at {', '.join(names)}: {text}" for text, names in sites.items())
 

@@ -10,6 +10,7 @@ from fedward_cli.records import TABLES, Result, RoundRecord, Score, SiteResult, 
 from fedward_cli.records.rounds import overall_loss_curve
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report.data import overall_curves
+from fedward_cli.report.wording import curve_cases
 from fedward_protocol.files import write_file
 from fedward_protocol.spreadsheets import csv_text
 
@@ -23,7 +24,11 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     fields = [name for name in SiteResult.model_fields if name != "metrics"]
     fields.sort(key=lambda name: name in ("traits", "validation_fold"))  # the columns of 0.5 keep their places
     write_csv(folder / "sites.csv", fields, (_site(site, fields) for site in result.sites))
-    write_csv(folder / "rounds.csv", ("round", "split", "site", "metric", "value", "overall"), _rounds(records))
+    write_csv(
+        folder / "rounds.csv",
+        ("round", "split", "site", "metric", "value", "overall"),
+        _rounds(records, curve_cases(result)),
+    )
     _write_subgroups(folder / "subgroups.csv", result)
     if result.roc:
         points = ((each.split, each.label, *point, each.error_bound) for each in result.roc for point in each.points)
@@ -68,7 +73,7 @@ def _site(site: SiteResult, fields: Sequence[str]) -> list[object]:
     return [values[name] for name in fields]
 
 
-def _rounds(records: Sequence[RoundRecord]) -> Iterator[tuple[object, ...]]:
+def _rounds(records: Sequence[RoundRecord], scored: str) -> Iterator[tuple[object, ...]]:
     """Yield the rows of `rounds.csv`. The overall curve is a column, because programs group or average the rows."""
     losses = overall_loss_curve(records)
     overall = overall_curves(records)
@@ -79,4 +84,4 @@ def _rounds(records: Sequence[RoundRecord]) -> Iterator[tuple[object, ...]]:
     latest = {(record.evaluated_round, record.site): record.metrics for record in records if record.metrics}
     for (number, site), metrics in sorted(latest.items()):
         for name, mean in metrics.items():
-            yield number, "validation", site, name, mean.value, overall.get(name, {}).get(number)
+            yield number, scored, site, name, mean.value, overall.get(name, {}).get(number)

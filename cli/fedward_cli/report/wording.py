@@ -181,9 +181,21 @@ def meaning(split: Split, result: Result) -> str:
         return "the cases that each site evaluated; this job did not train"
     if result.regions and result.network and result.network.is_validated_once:  # a classifier chooses its threshold
         return "held-out cases, which were scored after the last round"
+    if has_sampled_curves(result):
+        return "all validation cases; a sample of them was used to choose the model, so their scores are optimistic"
     if result.metric:
         return "these cases were used to choose the model, so their scores are optimistic"
     return "held-out cases that were scored during training"
+
+
+def has_sampled_curves(result: Result) -> bool:
+    """Return whether the scores by round are those of samples of the validation patients."""
+    return result.network is not None and result.network.sample_fraction is not None
+
+
+def curve_cases(result: Result) -> str:
+    """Return a name for the cases that the scores by round cover."""
+    return "validation sample" if has_sampled_curves(result) else "validation"
 
 
 def duration(result: Result) -> str:

@@ -137,6 +137,8 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
     if allowance.has_updates:
         planned = planned_validations(plan)
         how_often = _up_to(planned, most_validations(plan)) + again
+        if plan.compares_on_samples:
+            content += "; during the training, only one mean of a fixed sample of them"
         yield Leaving(f"Scores on your validation patients: {content}", how_often, groups, tuple(parts), planned)
         content = "the same"
     if allowance.has_test:

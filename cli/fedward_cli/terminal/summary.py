@@ -107,7 +107,7 @@ def _training(result: Result, folder: Path) -> Iterator[str]:
     if trained := [number for number in curve if number > 0]:
         every = math.ceil(len(trained) / _MOST_EVALUATIONS)
         shown = {number: curve[number] for number in trained[::-every]}
-        yield from curve_lines(f"validation {wording.title(result.metric)}", result.metric, shown)
+        yield from curve_lines(f"{wording.curve_cases(result)} {wording.title(result.metric)}", result.metric, shown)
     if result.ended_early:
         yield result.ended_early
     if result.metric and result.model and result.model.round < result.rounds_done:

@@ -196,7 +196,8 @@ class LiveTable(View):
 
     def _latest_scores(self, progress: Progress) -> list[Text]:
         if progress.evaluated_round and progress.value is not None:
-            self._curve[progress.evaluated_round] = progress.value
+            # The delivered model's score on all patients does not belong in a curve of samples.
+            self._curve.setdefault(progress.evaluated_round, progress.value)
         if len(self._curve) < 2:
             return []
         latest = dict(sorted(self._curve.items())[-ROUNDS_IN_A_ROW:])
@@ -247,6 +248,8 @@ def _score(scored: Progress | SiteProgress, job: Progress) -> str:
     if scored.value is None or is_untrained:
         return ""
     value = f"{scored.value:.{digits_of(job.metric)}f}"
+    if job.is_sample and scored is job:
+        value += " on samples"
     return f"{value} after round {scored.evaluated_round}" if scored.evaluated_round else value
 
 

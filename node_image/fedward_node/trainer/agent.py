@@ -351,15 +351,16 @@ class Agent:
         started = time.monotonic()
         model = await self._fetch(instruction.model, instruction.round)
         fetch_s = time.monotonic() - started
-        known = self._state.evaluation(instruction.model.digest)
+        is_sample = self._plan.compares_on_samples
+        known = self._state.evaluation(instruction.model.digest, is_sample=is_sample)
         draft = self._state.trained_path
         self._state.forget_update(instruction.round)
         evaluates = instruction.evaluate and known is None
         contributed = self._contributed_round(instruction)
         task = Task(instruction.round, model, draft, evaluates, contributed, best_round=instruction.best_round)
-        result = await self._run(replace(task, update_format=self._update_format()))
+        result = await self._run(replace(task, update_format=self._update_format(), scores_sample=is_sample))
         if task.evaluates:
-            known = await self._store_evaluation(instruction.model, result)
+            known = await self._store_evaluation(instruction.model, result, is_sample)
         evaluation = known or pb.Evaluation()
         digest = result.output
         assert digest is not None, "a task that trains has an output"
@@ -404,11 +405,12 @@ class Agent:
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
-        if known := self._state.evaluation(ref.digest):
+        if known := self._state.evaluation(ref.digest, is_sample=instruction.sample):
             return known
         model = await self._fetch(ref, ref.round)
         task = Task(ref.round, model, None, evaluates=True, contributed_round=self._contributed_round(instruction))
-        return await self._store_evaluation(ref, await self._run(task))
+        result = await self._run(replace(task, scores_sample=instruction.sample))
+        return await self._store_evaluation(ref, result, instruction.sample)
 
     async def _test(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
@@ -443,8 +445,8 @@ class Agent:
         # Hubs of earlier releases do not send it, but with a full quorum every site was part of every round.
         return instruction.model.round if self._plan.rounds.quorum == len(self._plan.sites) else 0
 
-    async def _store_evaluation(self, ref: pb.ModelRef, result: Result) -> pb.Evaluation:
-        evaluation = await asyncio.to_thread(self._evaluations.summarise, ref, result)
+    async def _store_evaluation(self, ref: pb.ModelRef, result: Result, is_sample: bool) -> pb.Evaluation:
+        evaluation = await asyncio.to_thread(self._evaluations.summarise, ref, result, is_sample=is_sample)
         self._state.store_evaluation(evaluation)
         return evaluation
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from fedward.scores import CaseScores
@@ -117,7 +117,7 @@ async def train_and_select(
         return folder / f"{round_number}.safetensors" if round_number else initial
 
     async def run(task: Task) -> Result:
-        return await program.run(task, report)
+        return await program.run(replace(task, scores_sample=plan.compares_on_samples), report)
 
     record = folder / "progress.json"
     progress = _Progress(**json.loads(record.read_text())) if record.exists() else _Progress(plan.rounds.count)

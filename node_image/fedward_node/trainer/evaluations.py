@@ -52,10 +52,12 @@ class Evaluations:
         *,
         is_test: bool = False,
         thresholds: Mapping[str, float] | None = None,
+        is_sample: bool = False,
     ) -> pb.Evaluation:
         """Store the per-case scores of a model, and return the summary of them to send to the gateway.
 
-        `thresholds` are the probabilities from which a classifier's classes count as predicted.
+        `thresholds` are the probabilities from which a classifier's classes count as predicted. The per-case scores
+        of a sample are not stored, because the delivered model is validated again on all patients.
         """
         evaluation = pb.Evaluation(
             round=model.round,
@@ -63,12 +65,14 @@ class Evaluations:
             metrics={name: pb.MeanMetric(sum=total, count=count) for name, (total, count) in result.metrics.items()},
             evaluate_seconds=result.evaluate_s,
             test=is_test,
+            sample=is_sample,
         )
         if result.scores is not None:
             scores = decided(result.scores, self._plan, thresholds or {})
             _count_accuracy(evaluation, scores)
-            path = self._path(model.digest, "test" if is_test else "validation")
-            write_file(path, gzip.compress(scores.to_json().encode(), compresslevel=1))
+            if not is_sample:
+                path = self._path(model.digest, "test" if is_test else "validation")
+                write_file(path, gzip.compress(scores.to_json().encode(), compresslevel=1))
             if self._plan.evaluation.noise:
                 cases = single_cases(scores, noisy_metrics(self._plan, is_test=is_test))
                 evaluation.summaries.CopyFrom(pb.Summaries(cases=cases))

@@ -79,6 +79,7 @@ class Task:
         tests: whether to evaluate on the test cases.
         best_round: the round of the best model so far, whose local tensors are kept; 0 if unknown.
         update_format: if set, `output` gets the update in this format instead of the trained weights.
+        scores_sample: whether to evaluate only on the site's sample of its validation patients.
     """
 
     round: int
@@ -89,6 +90,7 @@ class Task:
     tests: bool = field(default=False, kw_only=True)
     best_round: int = 0
     update_format: UpdateFormat | None = field(default=None, kw_only=True)
+    scores_sample: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,8 +277,9 @@ class ProgramProcess:
         # A file, because the scores of many cases exceed any limit for messages.
         scores_file = self._state / "scores.json"
         scores_file.unlink(missing_ok=True)
-        self._send(task=self._fields(task) | {"tests": task.tests, "scores": str(scores_file.absolute())})
-        self._watchdog.begin((task.output is not None, task.evaluates, task.tests))
+        scoring = {"tests": task.tests, "scores_sample": task.scores_sample, "scores": str(scores_file.absolute())}
+        self._send(task=self._fields(task) | scoring)
+        self._watchdog.begin((task.output is not None, task.evaluates, task.tests, task.scores_sample))
         try:
             while "submitted" not in (message := await self._next_in_time()):
                 if "progress" in message:

@@ -26,15 +26,19 @@ class State:
         """Return the file of a round's update."""
         return self._folder / "updates" / f"{round_number}.safetensors"
 
-    def evaluation(self, model_digest: bytes) -> pb.Evaluation | None:
-        """Return a model's evaluation, if there is one."""
-        record = self._folder / "evaluations" / f"{model_digest.hex()}.pb"
+    def evaluation(self, model_digest: bytes, *, is_sample: bool = False) -> pb.Evaluation | None:
+        """Return a model's evaluation on all validation patients or on the sample of them, if there is one."""
+        record = self._evaluation_path(model_digest, is_sample)
         return pb.Evaluation.FromString(record.read_bytes()) if record.exists() else None
 
     def store_evaluation(self, evaluation: pb.Evaluation) -> None:
         """Store an evaluation by its model's digest."""
-        record = self._folder / "evaluations" / f"{evaluation.model_digest.hex()}.pb"
+        record = self._evaluation_path(evaluation.model_digest, evaluation.sample)
         write_file(record, evaluation.SerializeToString())
+
+    def _evaluation_path(self, model_digest: bytes, is_sample: bool) -> Path:
+        suffix = ".sample.pb" if is_sample else ".pb"
+        return self._folder / "evaluations" / f"{model_digest.hex()}{suffix}"
 
     def update(self, round_number: int, model_digest: bytes) -> pb.UpdateHeader | None:
         """Return the header of the update that was stored for this round and global model, if it is intact.

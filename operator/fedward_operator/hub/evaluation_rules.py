@@ -13,6 +13,9 @@ from fedward_protocol.plan.model import DINOV2_PROBE
 _EXTERNAL = ("spec", "evaluation", "externalSites")
 _ALONE = ("spec", "evaluation", "trainAlone")
 _SUBGROUPS = ("spec", "evaluation", "subgroups")
+_SAMPLE = ("spec", "evaluation", "sampleFraction")
+_LABEL_CHECK = ("spec", "evaluation", "labelCheckCases")
+_ONLY_BUILT_IN = "applies to the built-in tasks only; remove it, or remove the bundle or script"
 _VALIDATION = ("spec", "data", "validationFraction")
 _TEST = ("spec", "data", "testFraction")
 
@@ -57,7 +60,7 @@ def channel_conflicts(spec: FederatedJobSpec, statistics: Mapping[str, Statistic
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
     """Yield the field and message of each evaluation setting that contradicts the rest of the job.
 
-    This covers the fractions of `data`, and `externalSites`, `trainAlone` and `subgroups` of `evaluation`.
+    This covers the fractions of `data`, and `externalSites`, `trainAlone`, `subgroups` and the samples of `evaluation`.
     """
     fraction = spec.data.test_fraction
     if spec.evaluation.external_sites and spec.model.local:
@@ -77,6 +80,16 @@ def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
     if spec.evaluation.train_alone and spec.training.differential_privacy:
         yield _ALONE, "would release scores of a second model that the job's ε does not cover; leave it out"
     yield from ((_SUBGROUPS, text) for text in _conflicts_of_subgroups(spec))
+    yield from _conflicts_of_samples(spec)
+
+
+def _conflicts_of_samples(spec: FederatedJobSpec) -> Iterator[Conflict]:
+    if spec.evaluation.has_sample and spec.evaluation.noise:
+        yield _SAMPLE, "the noise of evaluation.noise would hide a sample's scores; raise evaluation.every instead"
+    if spec.evaluation.has_sample and spec.built_in_task is None:
+        yield _SAMPLE, _ONLY_BUILT_IN
+    if spec.evaluation.label_check_cases and spec.built_in_task is None:
+        yield _LABEL_CHECK, _ONLY_BUILT_IN
 
 
 def _conflicts_of_subgroups(spec: FederatedJobSpec) -> Iterator[str]:
@@ -84,7 +97,7 @@ def _conflicts_of_subgroups(spec: FederatedJobSpec) -> Iterator[str]:
     if not subgroups:
         return
     if spec.built_in_task is None:
-        yield "applies to the built-in tasks only; remove it, or remove the bundle or script"
+        yield _ONLY_BUILT_IN
     if not (spec.data.test_fraction or spec.evaluation.external_sites):
         yield "divides the test patients; set data.testFraction or evaluation.externalSites"
     for names in (tuple(subgroups), *subgroups.values()):

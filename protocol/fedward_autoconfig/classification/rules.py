@@ -16,6 +16,7 @@ from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import MOMENTUM_REASON, server_momentum
 from fedward_autoconfig.training.prediction_checks import choose_prediction_checks
 from fedward_autoconfig.training.private_sums import choose_secure_sum, signal_to_noise
+from fedward_autoconfig.training.samples import Samples
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.classifier import (
     COLOURS,
@@ -68,6 +69,11 @@ _WHOLE_BACKBONE_SIDES = {"quick": 128, "full": SIDE}
 _WHOLE_BACKBONE_ROUNDS = {"quick": 15, "full": 30}
 _FEWEST_WHOLE_BACKBONE_STEPS = 5
 
+_VALIDATED = 1000
+"""The fewest cases of all sites together by which a fine-tuned network is chosen. An AUC needs more than a Dice."""
+_CHECKED = 1000
+"""The cases of a large site whose labels a quick job checks. The verdict rests on the validation cases among them."""
+
 
 def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib: float) -> None:
     """Fill in the channels, network and training settings that a classification job leaves out.
@@ -109,6 +115,7 @@ def _configure_whole_backbone(
     if momentum := server_momentum(draft, samples, steps, rounds):
         draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, MOMENTUM_REASON)
     _choose_augmentation(draft, _AUGMENTATION | {"probability": 0.8})
+    _choose_samples(draft, pool)
     choose_score_noise(draft, CLASSIFICATION, max(samples))
     choose_prediction_checks(draft)
     choose_secure_sum(draft, samples)
@@ -134,8 +141,20 @@ def _configure_frozen_blocks(
     choose_prediction_checks(draft)
     if not architecture.is_frozen:
         _choose_trained_tensors(draft, architecture)
+        _choose_samples(draft, pool)
     choose_secure_sum(draft, samples)
     _choose_deadline(draft, pool, pictures)
+
+
+def _choose_samples(draft: Draft, pool: CombinedStatistics) -> None:
+    """Let a quick fine-tuning on many cases score samples. A linear head needs none, as it scores stored features.
+
+    At full effort the pooled AUC of all patients is worth its time, because a sample can lack the rare classes.
+    """
+    if draft.is_quick:
+        samples = Samples(draft, pool)
+        samples.choose_validation(affordable=_VALIDATED, fewest=_VALIDATED)
+        samples.choose_label_check(affordable=2 * _CHECKED, fewest=_CHECKED)
 
 
 def _choose_deadline(draft: Draft, pool: CombinedStatistics, pictures: float) -> None:

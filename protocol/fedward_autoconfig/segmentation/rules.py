@@ -9,6 +9,7 @@ from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.augmentation import choose_augmentation, choose_mirror
 from fedward_autoconfig.segmentation.geometry import choose_geometry, follow_picture_size
 from fedward_autoconfig.segmentation.growth import add_new_labels, growth_cautions, keep_common_outputs
+from fedward_autoconfig.segmentation.large_studies import short_training_warning
 from fedward_autoconfig.segmentation.postprocessing import choose_postprocessing
 from fedward_autoconfig.segmentation.private_segmentation import configure_probe, unscored_warning, uses_probe
 from fedward_autoconfig.segmentation.regions import choose_regions, declares_labels, is_like_brats
@@ -95,7 +96,8 @@ def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[s
     """Yield warnings about a segmentation plan.
 
     They concern a resolution that is too coarse for a label, labels that differ from those of `model.initial`,
-    settings with which the noise of the sparse-vector filter would prevent learning, and a job without scores.
+    settings with which the noise of the sparse-vector filter would prevent learning, a job without scores, and a
+    training that is too short for its data.
     """
     if too_coarse := ceiling_warning(plan, sites):
         yield too_coarse
@@ -103,6 +105,7 @@ def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[s
     yield from small_clip_warning(plan)
     yield from untuned_warning(plan)
     yield from unscored_warning(plan)
+    yield from short_training_warning(plan, sites)
 
 
 def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistics]) -> bool:

@@ -10,6 +10,7 @@ from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation import sparse_vector
 from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.growth import only_refines
+from fedward_autoconfig.segmentation.large_studies import LargeStudy
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.segmentation.transfers import ASSUMED_MBPS, affordable_rounds, choose_encoding
 from fedward_autoconfig.spec.capabilities import Capability
@@ -114,7 +115,10 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
             _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
             recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_factor=2)
 
-    total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples))
+    study = LargeStudy(draft, pool, _evaluation_work(draft, pool, geometry))
+    growth = study.growth(recipe.work * _quick_work(draft, geometry))
+    recipe = replace(recipe, work=growth * recipe.work, longest_round=growth * recipe.longest_round)
+    total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples), growth)
     choose_encoding(draft, geometry)
     most_rounds = min(recipe.rounds, affordable_rounds(draft, geometry, total_steps / len(samples)) or recipe.rounds)
     steps = _choose_round_length(draft, replace(recipe, rounds=most_rounds), epoch_steps, total_steps)
@@ -137,6 +141,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds // _FEWEST_EVALUATIONS))
     reason = f"as often as evaluation stays a small part of the work, and at least {_FEWEST_EVALUATIONS} times"
     choose_score_noise(draft, SEGMENTATION, max(samples))
+    study.choose_scoring(rounds, training_work)
     draft.choose("evaluation.every", every, reason)
 
     seconds = (training_work + evaluation_work) / recipe.work_per_second
@@ -168,14 +173,15 @@ def _choose_logit_scale(draft: Draft, scale: int) -> None:
     draft.choose("model.network.args.logit_scale", scale, reason)
 
 
-def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int) -> tuple[float, str]:
+def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int, growth: float) -> tuple[float, str]:
     """Return the number of optimiser steps of all sites together in the whole job, and the reason for that number."""
     epoch = samples / geometry.batch_size
     limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
     if draft.is_quick:
-        limits.append(
-            (recipe.work * _affordable_steps(draft, geometry), "the budget of a short training on two CPU cores")
-        )
+        reason = "the budget of a short training on two CPU cores"
+        if growth > 1:
+            reason = f"{growth:.2g} times {reason}, for so many cases and labels"
+        limits.append((recipe.work * _affordable_steps(draft, geometry), reason))
     else:
         limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
     if draft.is_private:

@@ -113,6 +113,9 @@ class Capability(Enum):
     GUIDED_OUTLINES = Requirement((0, 7), Provider.TRAINER, "guided outlines", "model.network.args.guided")
     MOBILENET_CLASSIFIER = _OF_NETWORKS["MobileNetV3"]
 
+    VALIDATION_SAMPLE = Requirement((0, 8), Provider.BOTH, "a sample for validation", "evaluation.sampleFraction")
+    LABEL_CHECK_SAMPLE = Requirement((0, 8), Provider.BOTH, "a limit on its label check", "evaluation.labelCheckCases")
+
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""
         return _is_needed(self.value, spec)

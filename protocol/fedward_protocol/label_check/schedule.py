@@ -39,13 +39,15 @@ def checks_labels(plan: Plan) -> bool:
 def sample_round(plan: Plan) -> int:
     """Return the round whose model is used for an early label check on a sample of each site's cases.
 
-    The hub has the result a round later.
+    The hub has the result a round later. With `evaluation.labelCheckCases`, no check precedes that of `complete_round`.
     """
+    if plan.evaluation.label_check_cases:
+        return complete_round(plan)
     return _validated_by(plan, min(plan.rounds.count // 3 - 1, _in_own_rounds(plan, _LATEST_SAMPLE)))
 
 
 def complete_round(plan: Plan) -> int:
-    """Return the round whose model is used to check the labels of all cases."""
+    """Return the round whose model is used to check the labels of all cases, or `evaluation.labelCheckCases`."""
     return _validated_by(
         plan, min(max(plan.rounds.count // 2, _EARLIEST_COMPLETE), _in_own_rounds(plan, _LATEST_COMPLETE))
     )

@@ -27,6 +27,7 @@ SUSPECT = (*(each.value for each in Cause), WIDER, NARROWER, UNEXPLAINED)
 WARNINGS = (*SUSPECT, MODEL_POOR)
 """The verdict codes that are shown to the researcher as warnings."""
 NOT_COMPARED = "No other site could be compared, so labels that differ from those of others would go unnoticed."
+ONLY_A_SAMPLE = "Only a sample of the cases was checked (evaluation.labelCheckCases)."
 
 _FROM_COMPARISON = (WIDER, NARROWER, UNEXPLAINED, MODEL_POOR)
 _LEARNT = 0.5
@@ -101,8 +102,10 @@ def judge(
     verdicts = {}
     for site, checked in evidence.items():
         own = checked
-        # A sample is compared with an earlier and weaker model than all cases are.
-        peers = {name: each for name, each in sound.items() if name != site and each.is_complete == own.is_complete}
+        peers = {name: each for name, each in sound.items() if name != site}
+        if not plan.evaluation.label_check_cases:
+            # A sample is then compared with an earlier and weaker model than all cases are.
+            peers = {name: each for name, each in peers.items() if each.is_complete == own.is_complete}
         if not plan.is_external(site):
             # An external site has checked a later and better model, unless the job only evaluates.
             peers = {name: each for name, each in peers.items() if not (plan.is_external(name) and plan.rounds.count)}
@@ -114,7 +117,7 @@ def judge(
         if is_out_of_step and own.cause is None and before and before.code in _FROM_COMPARISON:
             verdicts[site] = before
         else:
-            verdicts[site] = _with_earlier_cause(_verdict(own, peers, plan), before)
+            verdicts[site] = _with_earlier_cause(_with_coverage(_verdict(own, peers, plan), checked, plan), before)
     return verdicts
 
 
@@ -149,6 +152,13 @@ def has_learnt(evidence: Evidence) -> bool:
     """Return whether the model agrees with a site's labels well enough to serve as a reference for judging them."""
     agreement = evidence.agreement
     return agreement is not None and agreement.mean >= max(_LEARNT, 2 * agreement.error)
+
+
+def _with_coverage(verdict: LabelJudgement, checked: Evidence, plan: Plan) -> LabelJudgement:
+    """Return a verdict that also says if the site will never check more than a sample of its cases."""
+    if checked.is_complete or not plan.evaluation.label_check_cases:
+        return verdict
+    return replace(verdict, statement=f"{verdict.statement} {ONLY_A_SAMPLE}")
 
 
 def _with_earlier_cause(verdict: LabelJudgement, before: LabelJudgement | None) -> LabelJudgement:

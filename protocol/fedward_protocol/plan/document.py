@@ -113,12 +113,19 @@ class Plan(Frozen):
         """Return whether a site only tests the delivered model."""
         return site in (self.evaluation.external_sites or ())
 
+    @property
+    def compares_on_samples(self) -> bool:
+        """Whether the best model is chosen on samples of the validation patients, and then validated on all."""
+        can_sample = self.model.is_built_in and self.rounds.count > 0 and self.evaluation.noise is None
+        return can_sample and self.evaluation.has_sample
+
     def validates(self, model_round: int) -> bool:
         """Return whether the sites evaluate the model of a round on their validation cases.
 
-        With `evaluation.noise`, an untrained model of round 0 is skipped, so that no ε is spent on it.
+        An untrained model of round 0 is skipped if that saves ε, or if time is so short that the sites take samples.
         """
-        if model_round == 0 and self.evaluation.noise is not None and self.model.initial is None:
+        is_costly = self.evaluation.noise is not None or self.compares_on_samples
+        if model_round == 0 and is_costly and self.model.initial is None:
             return False
         return model_round % self.evaluation.every == 0 or model_round == self.rounds.count
 

@@ -22,6 +22,9 @@ SCORE_EPSILONS = (0.01, 100.0)
 """The least and the largest ε of noisy scores."""
 MOST_SCORE_DELTA = 1e-4
 
+FEWEST_CHECKED_CASES = 8
+"""The smallest sample for a site's only check of its labels."""
+
 MOST_SUBGROUP_COLUMNS = 4
 MOST_SUBGROUPS = 16
 """The most values of one column that a job may score as subgroups."""
@@ -148,6 +151,35 @@ class Evaluation(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    sample_fraction: (
+        Annotated[
+            float,
+            Field(
+                gt=0,
+                le=1,
+                description="Built-in tasks: models are compared on this share of a large site's validation patients, "
+                "always the same ones, and only the delivered model is validated on all; 1 validates each on all",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    label_check_cases: (
+        Annotated[
+            int,
+            Field(
+                ge=FEWEST_CHECKED_CASES,
+                le=100_000_000,
+                description="Built-in tasks: each site checks its labels once, on a sample of this many cases if it "
+                "has more; if left out, on an early sample and later on all cases",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def has_sample(self) -> bool:
+        """Whether `sampleFraction` asks for fewer than all validation patients."""
+        return self.sample_fraction is not None and self.sample_fraction < 1
 
     @property
     def most_metrics(self) -> int:

@@ -1203,12 +1203,15 @@ class Evaluation(_message.Message):
     EVALUATE_SECONDS_FIELD_NUMBER: _builtins.int
     SUMMARIES_FIELD_NUMBER: _builtins.int
     TEST_FIELD_NUMBER: _builtins.int
+    SAMPLE_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """of the model that was evaluated: 0 is the initial model"""
     model_digest: _builtins.bytes
     evaluate_seconds: _builtins.float
     test: _builtins.bool
     """of the test cases instead of the validation cases"""
+    sample: _builtins.bool
+    """as in Evaluate"""
     @_builtins.property
     def metrics(self) -> _containers.MessageMap[_builtins.str, Global___MeanMetric]: ...
     @_builtins.property
@@ -1222,10 +1225,11 @@ class Evaluation(_message.Message):
         evaluate_seconds: _builtins.float = ...,
         summaries: Global___Summaries | None = ...,
         test: _builtins.bool = ...,
+        sample: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["summaries", b"summaries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "metrics", b"metrics", "model_digest", b"model_digest", "round", b"round", "summaries", b"summaries", "test", b"test"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "metrics", b"metrics", "model_digest", b"model_digest", "round", b"round", "sample", b"sample", "summaries", b"summaries", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1450,10 +1454,15 @@ class Evaluate(_message.Message):
     TEST_FIELD_NUMBER: _builtins.int
     INITIAL_FIELD_NUMBER: _builtins.int
     THRESHOLDS_FIELD_NUMBER: _builtins.int
+    SAMPLE_FIELD_NUMBER: _builtins.int
     contributed_round: _builtins.int
     """as in Train"""
     test: _builtins.bool
     """on the test cases; `model` is the delivered one"""
+    sample: _builtins.bool
+    """With evaluation.sampleFraction: on the site's sample of its validation patients, like the evaluations in Train.
+    Only the mean of the plan's metric then leaves. Its count is the site's weight: the number of all validation cases.
+    """
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
     @_builtins.property
@@ -1472,10 +1481,11 @@ class Evaluate(_message.Message):
         test: _builtins.bool = ...,
         initial: Global___ModelRef | None = ...,
         thresholds: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        sample: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model", "test", b"test", "thresholds", b"thresholds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model", "sample", b"sample", "test", b"test", "thresholds", b"thresholds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
     _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
@@ -2212,6 +2222,7 @@ class Observation(_message.Message):
     SITE_ROUND_FIELD_NUMBER: _builtins.int
     ROUND_CLOSED_FIELD_NUMBER: _builtins.int
     SITE_TEST_FIELD_NUMBER: _builtins.int
+    SITE_VALIDATION_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def status(self) -> Global___JobStatus: ...
     @_builtins.property
@@ -2220,6 +2231,10 @@ class Observation(_message.Message):
     def round_closed(self) -> Global___RoundClosed: ...
     @_builtins.property
     def site_test(self) -> Global___SiteTest: ...
+    @_builtins.property
+    def site_validation(self) -> Global___SiteTest:
+        """with evaluation.sampleFraction: the delivered model on all validation patients"""
+
     def __init__(
         self,
         *,
@@ -2227,12 +2242,13 @@ class Observation(_message.Message):
         site_round: Global___SiteRound | None = ...,
         round_closed: Global___RoundClosed | None = ...,
         site_test: Global___SiteTest | None = ...,
+        site_validation: Global___SiteTest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "site_validation", b"site_validation", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "site_validation", b"site_validation", "status", b"status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["status", "site_round", "round_closed", "site_test"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["status", "site_round", "round_closed", "site_test", "site_validation"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -2300,6 +2316,7 @@ class JobStatus(_message.Message):
     EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
     BEST_SCORE_FIELD_NUMBER: _builtins.int
     THRESHOLDS_FIELD_NUMBER: _builtins.int
+    IS_SAMPLE_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """Waiting, Training, Aggregating, Evaluating, Completed, Failed"""
     round: _builtins.int
@@ -2318,6 +2335,8 @@ class JobStatus(_message.Message):
     """the round of that model; 0 is the initial one"""
     best_score: _builtins.float
     """of `best`, by the plan's metric"""
+    is_sample: _builtins.bool
+    """all scores here are still those of the samples of evaluation.sampleFraction"""
     @_builtins.property
     def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteStatus]: ...
     @_builtins.property
@@ -2355,10 +2374,11 @@ class JobStatus(_message.Message):
         evaluated_round: _builtins.int | None = ...,
         best_score: _builtins.float | None = ...,
         thresholds: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        is_sample: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "best", b"best", "best_score", b"best_score", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "rounds", b"rounds", "sites", b"sites", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "rounds", b"rounds", "sites", b"sites", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__best_score: _TypeAlias = _typing.Literal["best_score"]  # noqa: Y015
     _WhichOneofArgType__best_score: _TypeAlias = _typing.Literal["_best_score", b"_best_score"]  # noqa: Y015

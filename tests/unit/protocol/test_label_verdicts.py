@@ -9,6 +9,7 @@ from tests.unit.node.factories import make_plan
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
 from fedward_protocol.label_check.schedule import complete_round, sample_round
 from fedward_protocol.label_check.verdicts import judge
+from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -137,3 +138,10 @@ def test_only_a_new_comparison_lifts_a_warning(own, other, code):
     early = judge({"a": site(), "b": site(size=1.5)}, make_plan())
     later = {"a": site(is_complete=other), "b": site(size=1 if own else 1.5, is_complete=own)}
     assert judge(later, make_plan(), early)["b"].code == code
+
+
+def test_a_sample_that_is_a_sites_only_check_is_compared_with_whole_sites_and_named():
+    plan = make_plan().model_copy(update={"evaluation": Evaluation(label_check_cases=8)})
+    verdicts = judge({"small": site(is_complete=True), "large": site(0.3)}, plan)
+    assert verdicts["large"].code == "DisagreementUnexplained"
+    assert ["Only a sample" in each.statement for each in verdicts.values()] == [False, True]

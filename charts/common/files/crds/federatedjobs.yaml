@@ -100,7 +100,7 @@ spec:
                     properties:
                       name:
                         type: string
-                        description: 'Class of monai.networks.nets, MobileNetUNet, ResNetUNet, DINOv2Probe, or DINOv2 or MobileNetV3
+                        description: 'Class of monai.networks.nets, ResNetUNet, MobileNetUNet, DINOv2Probe, or DINOv2 or MobileNetV3
                           to classify. Default: "SegResNet"'
                         maxLength: 64
                       args:
@@ -111,8 +111,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                       pretrained:
                         type: string
-                        description: Public weights that a ResNetUNet, MobileNetUNet, DINOv2Probe, DINOv2 or MobileNetV3 starts
-                          from
+                        description: Public weights to start from, for ResNetUNet, MobileNetUNet, DINOv2Probe, DINOv2, MobileNetV3
                         enum:
                         - timm/resnet18.a1_in1k
                         - timm/mobilenetv3_large_100.ra_in1k
@@ -776,7 +775,8 @@ spec:
                     maximum: 256
                   deadline:
                     type: string
-                    description: 'Time after which a quorum can close a round. Default: "30m"'
+                    description: 'Time after which a quorum can close a round. If you set it, it also ends a test that advances.
+                      Default: "30m"'
                     pattern: ^([0-9]{1,4}h)?([0-9]{1,6}m)?([0-9]{1,8}(\.[0-9]{1,3})?s)?$
                     maxLength: 32
                   grace:
@@ -1079,6 +1079,19 @@ spec:
                         type: string
                         minLength: 1
                         maxLength: 64
+                  sampleFraction:
+                    type: number
+                    description: 'Built-in tasks: models are compared on this share of a large site''s validation patients,
+                      always the same ones, and only the delivered model is validated on all; 1 validates each on all'
+                    maximum: 1
+                    minimum: 0
+                    exclusiveMinimum: true
+                  labelCheckCases:
+                    type: integer
+                    description: 'Built-in tasks: each site checks its labels once, on a sample of this many cases if it has
+                      more; if left out, on an early sample and later on all cases'
+                    minimum: 8
+                    maximum: 100000000
                 default: {}
               transport:
                 type: object
@@ -1351,7 +1364,8 @@ spec:
                 minimum: 1
               metrics:
                 type: object
-                description: Over the validation cases of all sites, of the last evaluated model
+                description: Over the validation cases of all sites, of the last evaluated model. With evaluation.sampleFraction,
+                  all scores are of samples until the delivered model is validated
                 maxProperties: 1088
                 additionalProperties:
                   type: number
@@ -1747,15 +1761,18 @@ spec:
             || self.spec.evaluation.noise.delta == oldSelf.spec.evaluation.noise.delta : !has(self.spec.model.auto) && (has(self.spec.evaluation.noise.delta)
             ? self.spec.evaluation.noise.delta == 1e-05 : oldSelf.spec.evaluation.noise.delta == 1e-05)))) && (has(self.spec.evaluation.subgroups)
             == has(oldSelf.spec.evaluation.subgroups) && (!has(self.spec.evaluation.subgroups) || self.spec.evaluation.subgroups
-            == oldSelf.spec.evaluation.subgroups)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
-            || (has(self.spec.transport.encoding) == has(oldSelf.spec.transport.encoding) ? !has(self.spec.transport.encoding)
-            || self.spec.transport.encoding == oldSelf.spec.transport.encoding : (has(self.spec.transport.encoding) ? self.spec.transport.encoding
-            == "fp32" : oldSelf.spec.transport.encoding == "fp32")) && (has(self.spec.transport.compression) == has(oldSelf.spec.transport.compression)
-            && (!has(self.spec.transport.compression) || self.spec.transport.compression == oldSelf.spec.transport.compression))))
-            && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking) || self.spec.tracking ==
-            oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) && (!has(self.spec.resources)
-            || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu) || true
-            && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
+            == oldSelf.spec.evaluation.subgroups)) && (has(self.spec.evaluation.sampleFraction) == has(oldSelf.spec.evaluation.sampleFraction)
+            && (!has(self.spec.evaluation.sampleFraction) || self.spec.evaluation.sampleFraction == oldSelf.spec.evaluation.sampleFraction))
+            && (has(self.spec.evaluation.labelCheckCases) == has(oldSelf.spec.evaluation.labelCheckCases) && (!has(self.spec.evaluation.labelCheckCases)
+            || self.spec.evaluation.labelCheckCases == oldSelf.spec.evaluation.labelCheckCases)))) && (has(self.spec.transport)
+            == has(oldSelf.spec.transport) && (!has(self.spec.transport) || (has(self.spec.transport.encoding) == has(oldSelf.spec.transport.encoding)
+            ? !has(self.spec.transport.encoding) || self.spec.transport.encoding == oldSelf.spec.transport.encoding : (has(self.spec.transport.encoding)
+            ? self.spec.transport.encoding == "fp32" : oldSelf.spec.transport.encoding == "fp32")) && (has(self.spec.transport.compression)
+            == has(oldSelf.spec.transport.compression) && (!has(self.spec.transport.compression) || self.spec.transport.compression
+            == oldSelf.spec.transport.compression)))) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking)
+            || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) &&
+            (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
+            || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
             || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)) && (has(self.spec.resources.gpu.upTo) ==
             has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo) || self.spec.resources.gpu.upTo ==
             oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu)

@@ -36,6 +36,7 @@ class _Request:
 
     model_digest: bytes
     is_test: bool
+    is_sample: bool
 
 
 class _ProgressLimit:
@@ -102,10 +103,14 @@ class Outgoing:
             case "train":
                 self._round = instruction.train.round
                 if instruction.train.evaluate:
-                    self._request = _Request(instruction.train.model.digest, is_test=False)
+                    self._request = _Request(
+                        instruction.train.model.digest, is_test=False, is_sample=self._plan.compares_on_samples
+                    )
             case "evaluate":
                 self._round = instruction.evaluate.model.round
-                self._request = _Request(instruction.evaluate.model.digest, instruction.evaluate.test)
+                wanted = instruction.evaluate
+                is_sample = wanted.sample and self._plan.compares_on_samples and not wanted.test
+                self._request = _Request(wanted.model.digest, wanted.test, is_sample)
             case "wait":
                 self._round = 0
 
@@ -174,7 +179,7 @@ class Outgoing:
         evaluation = egress.evaluation(received, min_count, self._plan.evaluation.most_metrics)
         patients = self._patients(part)
         evaluations.release(received, evaluation, self._token, self._plan, patients, min_count)
-        if self._request != _Request(evaluation.model_digest, evaluation.test):
+        if self._request != _Request(evaluation.model_digest, evaluation.test, evaluation.sample):
             _log.warning("dropped an evaluation that the hub did not request")
             return None
         if not self._splits.allow(evaluation, self._token, self._plan):
@@ -191,7 +196,12 @@ class Outgoing:
             single = received.summaries.cases
             allowance = replace(self._allowance, min_cases=min_count)
             await asyncio.to_thread(self._subgroups.add, evaluation, single, allowance, self._plan)
-        self._cohorts.hide_departures(received, evaluation, self._token, part)
+        if evaluation.test:
+            self._cohorts.hide_departures(received, evaluation, self._token, part)
+        else:
+            self._cohorts.protect_validation(
+                received, evaluation, self._token, self._plan, evaluation.model_digest, is_sample=evaluation.sample
+            )
         await self._audit.write(
             "evaluation",
             self._token,
@@ -202,6 +212,7 @@ class Outgoing:
             metrics=evaluations.metric_facts(evaluation.metrics),
             **evaluations.summary_facts(evaluation, self._plan),
             **spent,
+            **({"sample": True} if evaluation.sample else {}),
         )
         self._metrics.evaluations.inc()
         if not evaluation.test:

@@ -166,7 +166,9 @@ class Submissions:
             raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
         check_training_size(token, max(header.samples, 1), self._cohorts)
         self._apply_quota(token, plan, header)
-        self._cohorts.hide_departures(part.header.report, header.report, token, "validation")
+        self._cohorts.protect_validation(
+            part.header.report, header.report, token, plan, header.model_digest, is_sample=plan.compares_on_samples
+        )
         if allowance.noise and plan.training.differential_privacy:
             header.report.train_loss = math.nan
         if cases is not None:
@@ -342,6 +344,7 @@ class Submissions:
             seconds=[report.fetch_seconds, report.evaluate_seconds, report.train_seconds],
             metrics=evaluations.metric_facts(report.metrics),
             **evaluations.summary_facts(report, submission.plan),
+            **({"sample": True} if report.metrics and submission.plan.compares_on_samples else {}),
             filters=list(release.filters),
             # Null without a guarantee; an ε of 0 would be the strongest one.
             epsilon=release.epsilon or None,

@@ -82,6 +82,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Evaluation.evaluate_seconds": _audited("evaluation", "seconds"),
     "Evaluation.summaries": _audited("evaluation", *_SUMMARIES, "subgroups"),
     "Evaluation.test": _audited("evaluation", "split"),
+    "Evaluation.sample": Rule.CHOSEN,
     "Refusal.reason": _audited("failure", "reason"),
     "Refusal.message": Rule.CHOSEN,
     "Refusal.crash": _audited("failure", "crash"),

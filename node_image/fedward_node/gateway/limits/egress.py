@@ -90,6 +90,7 @@ def evaluation(message: pb.Evaluation, min_cases: int, most_metrics: int = MOST_
         metrics=_metrics(message.metrics, min_cases, most_metrics),
         evaluate_seconds=_seconds(message.evaluate_seconds),
         test=message.test,
+        sample=message.sample,
     )
 
 

@@ -73,12 +73,15 @@ class Departures:
     def __init__(self, state: Path) -> None:
         self._folder = state / "scored"
 
-    def hide(self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize) -> None:
+    def hide(
+        self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize, *, is_sample: bool = False
+    ) -> None:
         """Remove the scores from a message if the split's patients have changed since the split was first scored.
 
         `leaving` is the message, on its way to the hub. A marker then shows the hub that scores were withheld. The
         decision is based on `received`, the trainer's original message. `leaving` is not suitable for that, because
-        what `minCases` has removed from it can depend on a patient's class.
+        what `minCases` has removed from it can depend on a patient's class. `is_sample` says that the scores are of a
+        sample of the split's patients.
         """
         if not size.is_cohort_whole and leaving.summaries.HasField("label_check"):
             leaving.summaries.ClearField("label_check")  # it describes the training patients too
@@ -86,14 +89,20 @@ class Departures:
             return
         cases = max((each.cases for each in received.summaries.moments.values()), default=0)
         record = self._folder / f"{hashlib.sha256(token.job.uid.encode()).hexdigest()[:32]}.{part}"
-        if not record.exists():
-            if size.patients:
-                write_file(record, json.dumps({"patients": size.patients, "missing": size.missing, "cases": cases}))
+        if not (record.exists() or size.patients):
             return
-        first = json.loads(record.read_text())
+        stored = json.loads(record.read_text()) if record.exists() else {}
+        counted = "sampled" if is_sample else "cases"
+        first = {"patients": size.patients, "missing": size.missing, counted: cases} | stored
+        if first != stored:
+            write_file(record, json.dumps(first))
         # The cohort does not record in which part a case is missing, so the number of scored cases decides.
         may_differ = size.has_departures or size.missing != first["missing"]
-        if size.patients != first["patients"] or (may_differ and cases != first["cases"]):
+        has_changed = size.patients != first["patients"] or (may_differ and cases != first[counted])
+        # In a sample, another patient takes the place of a missing one, so the number of cases shows nothing.
+        # A validation of all patients has lost some if it covers fewer cases than the sample did.
+        is_doubtful = is_sample or cases < first.get("sampled", 0)
+        if has_changed or (is_doubtful and size.missing != first["missing"]):
             _log.warning("the %s patients have changed, so their exact scores stay at the site", part)
             leaving.ClearField("metrics")
             leaving.ClearField("summaries")

@@ -19,10 +19,12 @@ from pathlib import Path
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.scores.departures import Departures, PartSize
 from fedward_node.gateway.scores.evaluations import Report
+from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean
 from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part, PatientUse
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.stripped_copies import digests_of_copies
 from fedward_protocol.wire import federation_pb2 as pb
@@ -117,6 +119,7 @@ class Cohorts:
         self._audit = audit
         self._writing = asyncio.Lock()
         self._departures = Departures(state)
+        self._remainders = Remainders(state)
         self._sizes: dict[str, dict[Part, PartSize]] = {}
         self._announced: dict[str, int] = {}
 
@@ -210,6 +213,21 @@ class Cohorts:
         `received` is the trainer's original message.
         """
         self._departures.hide(received, leaving, token, part, self._size(token, part))
+
+    def protect_validation(
+        self, received: Report, leaving: Report, token: JobToken, plan: Plan, model_digest: bytes, *, is_sample: bool
+    ) -> None:
+        """Remove from an outgoing validation whatever would describe a few patients if another one is subtracted.
+
+        Two validations can differ by the patients who have left, and by those outside the site's sample.
+        """
+        size = self._size(token, "validation")
+        if is_sample:
+            reduce_to_mean(leaving, plan.evaluation.metric, self._announced_in(token, "validation") or size.cases or 1)
+        self._departures.hide(received, leaving, token, "validation", size, is_sample=is_sample)
+        if plan.compares_on_samples:
+            coverage = Coverage.of(received, plan.evaluation.metric, model_digest, is_sample=is_sample)
+            self._remainders.hide(leaving, coverage, token, self.min_count(token, "validation", received))
 
     def note_use(self, token: JobToken) -> None:
         """Record that a job is still running. The retention period of its data begins only after its last use."""

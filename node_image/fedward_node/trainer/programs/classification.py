@@ -37,6 +37,7 @@ from fedward_imaging.training.stepping import Precision
 from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_node.trainer.programs.subgroups import CaseGroups
+from fedward_node.trainer.programs.validation import ValidationCases
 from fedward_protocol import classifier
 from fedward_protocol.linear_head import with_rounded_statistics
 from fedward_protocol.plan import Plan, seed_of
@@ -108,6 +109,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
         check_classes, lambda each: head.logits_of(each.kept[None], tensors)[0], plan, min_cases=job.min_cases
     )
     labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
+    validation = ValidationCases(cases.listed, plan, job.min_cases, _known_classes)
     for task in _connect(tensors, cases, samples, plan):
         task.load(tensors)
         labels.run_if_due(task)
@@ -115,7 +117,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
             store.delete()  # a program that trains alone is killed after its test
             task.submit_test(groups.add_to(score(cases.test)))
             continue
-        metrics = score(cases.validation) if task.evaluates else None
+        metrics = score(validation.cases(task)) if task.evaluates else None
         if task.trains and task.round > 1 and sends_profiles(plan):  # the first round pools the statistics
             calibrate_head(tensors, [example.kept for example in described])
         reported = trainer.take_round(tensors, task) if trainer and task.trains else {}
@@ -184,6 +186,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
     trained = cases.training or counted
     compare = partial(check_classes, lambda each: network_logits(network, each.kept()), plan, min_cases=job.min_cases)
     labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
+    validation = ValidationCases(cases.listed, plan, job.min_cases, _known_classes)
     for task in _connect(network, cases, len(counted), plan):
         task.load(network)
         repair_variances(network)
@@ -191,11 +194,16 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
         if task.tests:
             task.submit_test(groups.add_to(score(cases.test, task)))
             continue
-        metrics = score(cases.validation, task) if task.evaluates else None
+        metrics = score(validation.cases(task), task) if task.evaluates else None
         steps, loss = fine_tune(network, trained, plan, task, precision, len(counted)) if task.trains else (0, np.nan)
         calibration.contribute(network, task)
         if not task.stopped:
             task.submit(network, len(counted), metrics, steps=steps, loss=loss)
+
+
+def _known_classes(example: Example[Any]) -> list[tuple[int, int]]:
+    """Return the position of each target for which a case's class is known, with the position of that class."""
+    return [(target, own) for target, own in enumerate(example.classes) if own is not None]
 
 
 def _counted_for_training(cases: Split[Example[Any]]) -> list[Example[Any]]:

@@ -33,6 +33,8 @@ _log = logging.getLogger(__name__)
 class LabelCheck:
     """The two label checks of a job: an early one of a sample, and a later one of all cases.
 
+    With `evaluation.labelCheckCases` there is only the later check, and a large site takes a sample for it.
+
     Args:
         job: the site's part in the job.
         plan: the job's plan.
@@ -48,15 +50,16 @@ class LabelCheck:
         self._plan = plan
         self._cases = cases
         self._compare = compare
-        self._sample_size = max(sample, job.min_cases)
+        self._sample_size = max(plan.evaluation.label_check_cases or sample, job.min_cases)
         self._min_cases = job.min_cases
         self._attempts: Counter[bool] = Counter()
 
     def run_if_due(self, task: fedward.Task) -> None:
         """Check the labels against the task's model, which must be loaded, if a check is due or was missed."""
         model_round = task.round - 1 if task.trains else task.round
-        is_complete = not task.trains or model_round >= complete_round(self._plan)
-        is_due = task.evaluates and (is_complete or model_round >= sample_round(self._plan))
+        is_last = not task.trains or model_round >= complete_round(self._plan)
+        is_due = task.evaluates and (is_last or model_round >= sample_round(self._plan))
+        is_complete = is_last and len(self._cases) <= (self._plan.evaluation.label_check_cases or len(self._cases))
         if self._path is None or not (is_due and checks_labels(self._plan)):
             return
         before = read_findings(self._path, self._plan)

@@ -11,7 +11,7 @@ import torch
 
 import fedward
 from fedward.scores import CaseScores
-from fedward_imaging.datasets.cases import TEST, VALIDATION
+from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.job_cases import reported_counts
 from fedward_imaging.datasets.selection import check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
@@ -23,6 +23,7 @@ from fedward_imaging.training.update_size import scaled_update
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.subgroups import CaseGroups
+from fedward_node.trainer.programs.validation import ValidationCases
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
@@ -95,6 +96,7 @@ def main() -> None:
     calibration = Calibration(plan, cases.listed, lambda item: slices_of(item()["image"], plan), job.min_cases)
     # Otherwise the gateway would release pure noise as the scores of nobody.
     validates = bool(plan.data.validation_fraction or cases.validation)
+    validation = ValidationCases(cases.listed, plan, job.min_cases)
     for task in federation:
         task.load(network)
         repair_variances(network)
@@ -105,13 +107,14 @@ def main() -> None:
             task.submit_test(groups.add_to(with_ablations(scores, network, cases.test, plan, task, job.min_cases)))
             continue
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
-        metrics = _saved_metrics(checkpoint)
+        metrics = _saved_metrics(checkpoint) if task.trains else None
         if task.evaluates and validates and metrics is None:
-            ballot = Ballot(plan, len({patient for _, patient in cases.names[VALIDATION]}), job.min_cases)
-            metrics = score_cases(
-                network, cases.validation, cases.names[VALIDATION], plan, task, ballot=ballot, tally=tally
-            )
-            metrics = with_ablations(metrics, network, cases.validation, plan, task, job.min_cases)
+            scored = validation.cases(task)
+            names = validation.names(task)
+            ballot = Ballot(plan, len({patient for _, patient in names}), job.min_cases)
+            metrics = score_cases(network, scored, names, plan, task, ballot=ballot, tally=tally)
+            if not task.scores_sample:
+                metrics = with_ablations(metrics, network, scored, plan, task, job.min_cases)
             if task.trains and not task.stopped:
                 task.check_metrics(metrics)
                 rows = tally.rows(job.min_cases) if tally else None

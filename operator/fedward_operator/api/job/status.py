@@ -106,7 +106,8 @@ class FederatedJobStatus(Resource):
     metrics: dict[MetricName, float] | None = Field(
         None,
         max_length=MOST_JOB_METRICS,
-        description="Over the validation cases of all sites, of the last evaluated model",
+        description="Over the validation cases of all sites, of the last evaluated model. With "
+        "evaluation.sampleFraction, all scores are of samples until the delivered model is validated",
     )
     score: float | None = Field(None, description="Value of evaluation.metric")
     evaluated_round: int | None = Field(

@@ -194,8 +194,8 @@ def test_a_region_of_two_labels_keeps_its_pieces():
     assert plan.training.largest_component == ("one",)
 
 
-@pytest.mark.parametrize("data", [THICK, PICTURES, site((512, 512, 300), cases=900)])
-def test_a_run_evaluates_at_least_five_trained_models(data):
+@pytest.mark.parametrize("data", [THICK, PICTURES, site((512, 512, 300), cases=150)])
+def test_a_run_of_the_usual_size_evaluates_at_least_five_trained_models(data):
     plan = quick(data, data)
     assert plan.rounds.count // plan.evaluation.every >= 5
 

@@ -9,11 +9,12 @@ import fedward
 from fedward_imaging.datasets.job_cases import Listed
 from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_protocol.label_check.evidence import Evidence
+from fedward_protocol.plan import Evaluation
 
 
-def compared_cases(state, rounds, patients=30, min_cases=0, then=lambda task: None):
+def compared_cases(state, rounds, patients=30, min_cases=0, then=lambda task: None, most=None):
     """Return how many cases each comparison got in these rounds of a job of 30."""
-    plan = make_plan()
+    plan = make_plan().model_copy(update={"evaluation": Evaluation(label_check_cases=most)})
     plan = plan.model_copy(update={"rounds": plan.rounds.model_copy(update={"count": 30})})
     job = fedward.Job({}, "north", (), state, min_cases=min_cases, label_findings=state / "findings.json")
     counts = []
@@ -46,3 +47,8 @@ def test_a_check_that_cannot_finish_is_given_up(tmp_path, trouble):
 @pytest.mark.parametrize(("patients", "min_cases", "sample"), [(21, 0, 20), (21, 5, 21), (25, 5, 20), (90, 30, 30)])
 def test_neither_the_sample_nor_the_rest_is_a_small_group(tmp_path, patients, min_cases, sample):
     assert compared_cases(tmp_path, range(1, 31), patients, min_cases) == [sample, patients]
+
+
+@pytest.mark.parametrize(("patients", "checked"), [(90, 10), (12, 12), (6, 6)])
+def test_a_job_with_a_limit_checks_once(tmp_path, patients, checked):
+    assert compared_cases(tmp_path, range(1, 31), patients, min_cases=5, most=10) == [checked]
