@@ -64,6 +64,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_cli.prediction.model": "fedward_cli.folders.trained_model",
     "fedward_cli.program_files": "fedward_cli.jobs.program_files",
     "fedward_cli.progress": "fedward_cli.observation.progress",
+    "fedward_cli.records.pooling": "fedward_cli.records.combined_evaluation",
     "fedward_cli.remaining": "fedward_cli.terminal.remaining",
     "fedward_cli.results": "fedward_cli.records",
     "fedward_cli.results.records": "fedward_cli.records.files",
@@ -110,6 +111,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_imaging.datasets.unread.mentions": "fedward_imaging.datasets.deprecated.mentions",
     "fedward_imaging.datasets.visits": "fedward_imaging.datasets.splits.visits",
     "fedward_imaging.device": "fedward_imaging.training.device",
+    "fedward_imaging.doubts.pooling": "fedward_imaging.doubts.averaged_rows",
     "fedward_imaging.evaluation": "fedward_imaging.segmentation",
     "fedward_imaging.evaluation.scores": "fedward_imaging.segmentation.scores",
     "fedward_imaging.lean_import": "fedward_imaging.training.lean_import",
@@ -189,13 +191,6 @@ The entry of a package also covers those of its modules that have no entry of th
 """
 
 RENAMED: dict[str, str] = {
-    "fedward_autoconfig.segmentation.networks.dynunet": "fedward_autoconfig.segmentation.networks.fitted_topology",
-    "fedward_autoconfig.segmentation.networks.stated_dynunet": (
-        "fedward_autoconfig.segmentation.networks.stated_topology"
-    ),
-    "fedward_autoconfig.segmentation.sparse_vector.continues_mobilenet": (
-        "fedward_autoconfig.segmentation.sparse_vector.continues_tuned_network"
-    ),
     "fedward_autoconfig.classification.configure_classification": (
         "fedward_autoconfig.classification.rules.configure_classification"
     ),
@@ -209,11 +204,18 @@ RENAMED: dict[str, str] = {
         "fedward_autoconfig.segmentation.rules.configure_segmentation"
     ),
     "fedward_autoconfig.segmentation.inherit_regions": "fedward_autoconfig.segmentation.rules.inherit_regions",
+    "fedward_autoconfig.segmentation.networks.dynunet": "fedward_autoconfig.segmentation.networks.fitted_topology",
+    "fedward_autoconfig.segmentation.networks.stated_dynunet": (
+        "fedward_autoconfig.segmentation.networks.stated_topology"
+    ),
     "fedward_autoconfig.segmentation.segmentation_cautions": (
         "fedward_autoconfig.segmentation.rules.segmentation_cautions"
     ),
     "fedward_autoconfig.segmentation.segmentation_conflicts": (
         "fedward_autoconfig.segmentation.rules.segmentation_conflicts"
+    ),
+    "fedward_autoconfig.segmentation.sparse_vector.continues_mobilenet": (
+        "fedward_autoconfig.segmentation.sparse_vector.continues_tuned_network"
     ),
     "fedward_cli.cluster.kubectl.Object": "fedward_operator.manifests.Manifest",
     "fedward_cli.commands.deprecated_cluster.rotate": "fedward_cli.commands.authority.rotate",
@@ -230,8 +232,11 @@ RENAMED: dict[str, str] = {
     "fedward_cli.prediction.batch.cause_of": "fedward_cli.prediction.writer.cause_of",
     "fedward_cli.prediction.classification.classify_all": "fedward_cli.prediction.classification.predict",
     "fedward_cli.prediction.output.Output": "fedward_cli.deprecated.prediction_output.Output",
+    "fedward_cli.records.combined_evaluation.Pool": "fedward_cli.records.combined_evaluation.CombinedEvaluation",
+    "fedward_cli.report.comparison.Comparison": "fedward_cli.report.comparison.RunComparison",
     "fedward_cli.report.paired.scores.ByPatient": "fedward_cli.report.paired.measures.ByPatient",
     "fedward_cli.report.paired.scores.Patient": "fedward_cli.report.paired.measures.Patient",
+    "fedward_cli.study.differences.Comparison": "fedward_cli.study.differences.JobChanges",
     "fedward_imaging.classification.network.SliceAttention": "fedward_imaging.classification.layers.SliceAttention",
     "fedward_imaging.classification.pictures.chosen_slices": "fedward_imaging.classification.slices.chosen_slices",
     "fedward_imaging.datasets.discovery.mask_content.T": "fedward_imaging.datasets.cases.T",
@@ -275,6 +280,9 @@ RENAMED: dict[str, str] = {
     "fedward_imaging.importing.channels.Choice": "fedward_imaging.importing.channels.SeriesChoice",
     "fedward_imaging.importing.report.Report": "fedward_imaging.importing.report.ImportReport",
     "fedward_imaging.importing.state.Record": "fedward_imaging.importing.state.ImportedCase",
+    "fedward_imaging.segmentation.label_check.comparison.Comparison": (
+        "fedward_imaging.segmentation.label_check.comparison.MaskAgreement"
+    ),
     "fedward_imaging.segmentation.slice_network.ScaledBatchNorm2d": (
         "fedward_imaging.training.encoders.ScaledBatchNorm2d"
     ),
@@ -293,15 +301,15 @@ RENAMED: dict[str, str] = {
     "fedward_operator.site.cache.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.site.isolation.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.site.views.Object": "fedward_operator.manifests.Manifest",
+    "fedward_protocol.classifier.MOBILENET_FOR_VOLUMES": "fedward_protocol.networks.deprecated.MOBILENET_FOR_VOLUMES",
+    "fedward_protocol.classifier.MOBILENET_WITH_PRIVACY": "fedward_protocol.networks.deprecated.MOBILENET_WITH_PRIVACY",
+    "fedward_protocol.classifier.has_mobilenet": "fedward_protocol.classifier.trains_all_layers",
     "fedward_protocol.datasets.comparison.any_of": "fedward_protocol.text.any_of",
     "fedward_protocol.datasets.comparison.listed": "fedward_protocol.text.listed",
     "fedward_protocol.datasets.comparison.per_axis": "fedward_protocol.text.per_axis",
     "fedward_protocol.datasets.opt_out_matching.Verdict": "fedward_protocol.datasets.opt_out_matching.LineMatch",
     "fedward_protocol.label_check.findings.Finding": "fedward_protocol.label_check.findings.CaseFinding",
     "fedward_protocol.label_check.verdicts.Verdict": "fedward_protocol.label_check.verdicts.LabelJudgement",
-    "fedward_protocol.classifier.MOBILENET_FOR_VOLUMES": "fedward_protocol.networks.deprecated.MOBILENET_FOR_VOLUMES",
-    "fedward_protocol.classifier.MOBILENET_WITH_PRIVACY": "fedward_protocol.networks.deprecated.MOBILENET_WITH_PRIVACY",
-    "fedward_protocol.classifier.has_mobilenet": "fedward_protocol.classifier.trains_all_layers",
     "fedward_protocol.plan.model.CLASSIFIERS": "fedward_protocol.networks.deprecated.CLASSIFIERS",
     "fedward_protocol.plan.model.DINOV2": "fedward_protocol.networks.deprecated.DINOV2",
     "fedward_protocol.plan.model.DINOV2_PROBE": "fedward_protocol.networks.deprecated.DINOV2_PROBE",

@@ -16,7 +16,7 @@ from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.diagnosis import Level, ObjectProblem
 from fedward_operator.manifests import Manifest
-from fedward_protocol.datasets import comparison
+from fedward_protocol import text
 
 _RELEASE = "meta.helm.sh/release-name"
 _FLUX_NAMESPACE = "helm.toolkit.fluxcd.io/namespace"
@@ -54,9 +54,7 @@ def compare_with_values(policy: Manifest, run: Kubectl) -> ObjectProblem | None:
         differences = list(_differences("", *(each.model_dump(mode="json", by_alias=True) for each in specs)))
     if not differences:
         return None
-    message = (
-        f"the policy in force is not the one in the values of {release}: {comparison.listed(differences, 8, '; ')}"
-    )
+    message = f"the policy in force is not the one in the values of {release}: {text.listed(differences, 8, '; ')}"
     return ObjectProblem(Level.ERROR, subject, reasons.POLICY_DIFFERS, message, command)
 
 

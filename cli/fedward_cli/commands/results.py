@@ -99,7 +99,7 @@ def _summarise(folder: Path) -> None:
 
 def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: Format) -> None:
     from fedward_cli.records import scores_of
-    from fedward_cli.report.comparison import Comparison
+    from fedward_cli.report.comparison import RunComparison
 
     # A path is a folder even with --namespace, so that local runs can be compared with a cluster's.
     remote = {job: Path("runs") / job for job in jobs if not is_folder(job, None if "/" in job else namespace)}
@@ -107,7 +107,7 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: F
         from fedward_cli.cluster.fetch import fetch
 
         fetch(job, namespace, folder)
-    comparison = Comparison([remote.get(job, Path(job)) for job in jobs])
+    comparison = RunComparison([remote.get(job, Path(job)) for job in jobs])
     page = str(comparison.write(out)) if out else None
     if output is not Format.TEXT:
         runs = zip(comparison.names, comparison.results, strict=True)

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fedward_cli.observation.observe import History, means
 from fedward_cli.records import SPLITS, SiteResult, Split
+from fedward_cli.records.combined_evaluation import SiteEvaluation
 from fedward_cli.records.metrics import split_name
-from fedward_cli.records.pooling import SiteEvaluation
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC

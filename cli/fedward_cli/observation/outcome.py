@@ -33,8 +33,8 @@ from fedward_cli.records import (
     Score,
     SiteResult,
 )
+from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import overall_metrics, overall_score
-from fedward_cli.records.pooling import Pool
 from fedward_cli.records.rounds import pooled_aucs
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
@@ -97,8 +97,10 @@ def result_of(
     thresholds = decision_rule.thresholds() if decision_rule else {}
     evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
     subgroups = tuple(subgroup_scores(plan, evaluations, thresholds))
-    pools = [Pool(split, by_name, regions, decision_rule) for split, by_name in evaluations.items()]
-    scores = tuple(score for pool in pools for score in pool.scores())
+    scored_splits = [
+        CombinedEvaluation(split, by_name, regions, decision_rule) for split, by_name in evaluations.items()
+    ]
+    scores = tuple(score for scored in scored_splits for score in scored.scores())
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
     if thresholds and scores:
         metrics = _with_delivered_accuracy(metrics, scores)
@@ -167,10 +169,10 @@ def result_of(
         score=noisy_metrics.get(plan.evaluation.metric) if noisy else exact_score,
         scores=scores,
         has_derived_scores=True,
-        heterogeneity=tuple(each for pool in pools for each in pool.heterogeneity()),
-        roc=tuple(curve for pool in pools for curve in pool.curves()),
-        calibration=tuple(curve for pool in pools for curve in pool.calibration()),
-        mistakes=tuple(cell for pool in pools for cell in pool.mistakes()),
+        heterogeneity=tuple(each for scored in scored_splits for each in scored.heterogeneity()),
+        roc=tuple(curve for scored in scored_splits for curve in scored.curves()),
+        calibration=tuple(curve for scored in scored_splits for curve in scored.calibration()),
+        mistakes=tuple(cell for scored in scored_splits for cell in scored.mistakes()),
         subgroups=subgroups,
         sites=sites,
         nbytes_up=sum(site.nbytes_up for site in sites),

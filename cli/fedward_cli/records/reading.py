@@ -24,9 +24,9 @@ def scores_of(result: Result) -> tuple[Score, ...]:
 
     If the result stores none, as during a run, they are computed from the sites' validation means, without intervals.
     """
-    from fedward_cli.records.pooling import Pool, SiteEvaluation  # slow: imports numpy
+    from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation  # slow: imports numpy
 
     if result.scores:
         return result.scores if result.has_derived_scores else of_earlier_release(result)
     sites = {site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0) for site in result.sites}
-    return tuple(Pool("validation", sites, result.regions, result.decision_rule).scores())
+    return tuple(CombinedEvaluation("validation", sites, result.regions, result.decision_rule).scores())

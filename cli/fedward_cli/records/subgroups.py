@@ -1,4 +1,4 @@
-"""Pool the sites' test scores for subgroups of patients, such as those of one sex or one scanner."""
+"""CombinedEvaluation the sites' test scores for subgroups of patients, such as those of one sex or one scanner."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import reduce
 from operator import add
 from typing import Any
 
-from fedward_cli.records.pooling import SiteEvaluation
+from fedward_cli.records.combined_evaluation import SiteEvaluation
 from fedward_cli.records.scores import Split, SubgroupScore
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan

@@ -36,10 +36,10 @@ _SPLIT_SETTINGS = (
 
 def compare_runs(folders: Sequence[Path | str]) -> Table:
     """Return the scores over all sites, with a column for each run."""
-    return Comparison(folders).scores()
+    return RunComparison(folders).scores()
 
 
-class Comparison:
+class RunComparison:
     """A comparison of the scores, costs and settings of the runs in several folders.
 
     Raises:

@@ -83,7 +83,7 @@ _SAFER_IF_UNSET = (
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class JobChanges:
     """What differs from an approved job: the changes that may protect patients less, and the others."""
 
     job: str
@@ -108,7 +108,7 @@ class _Change:
         return any(fnmatchcase(self.name, pattern) for pattern in patterns)
 
 
-def compare(subject: Subject) -> Comparison | None:
+def compare(subject: Subject) -> JobChanges | None:
     """Return what differs from the closest approved job; None if no job was approved."""
     now = _settings(subject.plan, subject)
     found = []
@@ -121,7 +121,7 @@ def compare(subject: Subject) -> Comparison | None:
     job, changes = min(found, key=lambda each: sum(change.size for change in each[1]))
     weakenings = [_describe(change) for change in changes if _may_weaken(change, subject.plan)]
     others = [_describe(change) for change in changes if not _may_weaken(change, subject.plan)]
-    return Comparison(job, weakenings, others)
+    return JobChanges(job, weakenings, others)
 
 
 def _settings(plan: Plan, job: Subject | SiteJobSpec) -> dict[str, Any]:

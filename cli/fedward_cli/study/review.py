@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
 from fedward_cli.study import budgets, demands, first_sheet
-from fedward_cli.study.differences import Comparison, compare
+from fedward_cli.study.differences import JobChanges, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
 from fedward_cli.tasks import commands_of
@@ -148,7 +148,7 @@ def _code(plan: Plan) -> dict[str, str]:
     return dict(plan.model.bundle.files) if plan.model.bundle else {}
 
 
-def _differences(compared: Comparison) -> str:
+def _differences(compared: JobChanges) -> str:
     """Describe the differences from an approved job: all that may weaken privacy, and the first few others."""
     parts = [f"May protect less: {'; '.join(compared.weakenings)}"] if compared.weakenings else []
     parts += [f"Others: {_listed(compared.others, '; ')}"] if compared.others else []
@@ -216,7 +216,7 @@ def _program(subject: Subject) -> str:
     return f"{text}, in the researcher's image {subject.image}" if subject.image else f"{text}, in your installed image"
 
 
-def _warnings(subject: Subject, account: Account, compared: Comparison | None) -> Iterator[str]:
+def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -> Iterator[str]:
     plan = subject.plan
     if subject.objection:
         yield f"Your policy rejects this job: {subject.objection}."

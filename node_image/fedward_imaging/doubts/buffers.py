@@ -10,7 +10,7 @@ from collections.abc import Mapping
 import torch
 
 from fedward_imaging.doubts import limits, profile
-from fedward_imaging.doubts.pooling import Floats
+from fedward_imaging.doubts.averaged_rows import Floats
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import COVARIANCE_PROFILE_LENGTH, PROFILES, SCAN_PROFILE, VALIDATION_PROFILE
 

@@ -16,11 +16,11 @@ from numpy.typing import ArrayLike
 import fedward
 from fedward_imaging.datasets.cases import TRAINING, VALIDATION
 from fedward_imaging.datasets.job_cases import Listed
+from fedward_imaging.doubts.averaged_rows import Floats
 from fedward_imaging.doubts.buffers import read_profiles, write_profiles
 from fedward_imaging.doubts.encoder_file import find_encoder
 from fedward_imaging.doubts.features import ScanFeatures
 from fedward_imaging.doubts.limits import distance_row, may_describe
-from fedward_imaging.doubts.pooling import Floats
 from fedward_imaging.doubts.profile import Profile, site_profile
 from fedward_imaging.samples import evenly
 from fedward_protocol.plan import Plan

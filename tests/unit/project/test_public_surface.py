@@ -305,6 +305,9 @@ def test_a_moved_module_is_the_same_object_and_warns_where_it_is_imported(statem
     [
         ("fedward_cli.runs", "folder", "begin"),
         ("fedward_cli.runs", "outcome", "deliver"),
+        ("fedward_cli.results", "pooling", "Pool"),
+        ("fedward_protocol.configuration", "pool", "pool_sites"),
+        ("fedward_autoconfig", "segmentation", "configure_segmentation"),
         ("fedward_cli.results", "records", "parse"),
         ("fedward_cli.results", "result", "read_result"),
         ("fedward_imaging.datasets", "columns", "has_role"),

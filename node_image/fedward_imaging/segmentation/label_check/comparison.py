@@ -67,7 +67,7 @@ class Trial:
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class MaskAgreement:
     """The comparison of one case's drawn mask with the model's prediction. Each array has a value for each region.
 
     Attributes:
@@ -101,7 +101,7 @@ def compare(
     found: Segmentation,
     spacing: Sequence[float],
     confidence: Sequence[float],
-) -> Comparison:
+) -> MaskAgreement:
     """Compare a case's mask with a prediction, as it is and after each trial correction such as mirroring.
 
     `truth` is a map of row numbers into the table `parts`, which gives each voxel's regions; see `label_parts`.
@@ -116,7 +116,7 @@ def compare(
     for repair, after, is_changed in overlaps.swaps():
         trials[repair] = _trial(dice, after, is_changed)
     has_gaps = has_skipped_slices((parts == INSIDE).any(axis=1)[truth], (parts == UNKNOWN).all(axis=1)[truth])
-    return Comparison(
+    return MaskAgreement(
         overlaps.drawn,
         overlaps.predicted,
         dice,

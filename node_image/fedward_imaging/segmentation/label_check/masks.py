@@ -19,7 +19,7 @@ from fedward_imaging.label_check.pictures import MOST_CASES, Section
 from fedward_imaging.label_check.ranking import Doubt, by_patient
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
 from fedward_imaging.segmentation.inference import Segmentation, segment_without_postprocessing
-from fedward_imaging.segmentation.label_check.comparison import Comparison, compare
+from fedward_imaging.segmentation.label_check.comparison import MaskAgreement, compare
 from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_of, region_doubts
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
 from fedward_imaging.segmentation.loading import worker_count
@@ -40,10 +40,10 @@ def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Ite
     """
     names = plan.data.region_names
     doubts: list[Doubt] = []
-    compared: list[tuple[Listed[Item], Comparison]] = []
+    compared: list[tuple[Listed[Item], MaskAgreement]] = []
     illustrated: list[tuple[float, int]] = []
 
-    def predict(listed: Listed[Item]) -> Work[tuple[Listed[Item], Comparison, Doubt]]:
+    def predict(listed: Listed[Item]) -> Work[tuple[Listed[Item], MaskAgreement, Doubt]]:
         case = listed.kept()
         found = _predict(network, case, plan)
         return partial(_compare_case, listed, case, found, names), math.prod(case["origin"].shape)
@@ -63,7 +63,7 @@ def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Ite
 
 def _compare_case(
     listed: Listed[Item], case: dict[str, Any], found: Segmentation, names: Sequence[str]
-) -> tuple[Listed[Item], Comparison, Doubt]:
+) -> tuple[Listed[Item], MaskAgreement, Doubt]:
     truth = original_parts(case)
     parts = case["parts"].numpy()
     confidence = list(found.confidences(names).values())

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fedward_imaging.segmentation.label_check.comparison import Comparison, Floats, Repair, Trial
+from fedward_imaging.segmentation.label_check.comparison import Floats, MaskAgreement, Repair, Trial
 from fedward_protocol.label_check.evidence import Cause
 
 FITS = 0.5
@@ -20,7 +20,7 @@ _DIRECTIONS = ("left to right", "front to back", "head to foot")
 _DIRECTIONS_2D = ("left to right", "top to bottom")
 
 
-def region_doubts(found: Comparison) -> Floats:
+def region_doubts(found: MaskAgreement) -> Floats:
     """Return how doubtful each region's mask is, from 0 to 1.
 
     The value is the mean of two differences: 1 minus the Dice of mask and prediction, and the amount by which that Dice
@@ -29,7 +29,7 @@ def region_doubts(found: Comparison) -> Floats:
     return np.nan_to_num((1 - found.dice + np.maximum(found.confidence - found.dice, 0)) / 2)
 
 
-def doubt_of(found: Comparison) -> float:
+def doubt_of(found: MaskAgreement) -> float:
     """Return how doubtful a case's mask is, from 0 to 1.
 
     The worst region has half of the weight, so that many good regions do not hide it.
@@ -44,7 +44,7 @@ def is_clear(repair: Repair, trial: Trial) -> bool:
     return trial.gain >= least and trial.after >= FITS
 
 
-def note_of(found: Comparison, names: Sequence[str], *, is_flat: bool) -> str:
+def note_of(found: MaskAgreement, names: Sequence[str], *, is_flat: bool) -> str:
     """Return what looks wrong in a sentence or two; empty if mask and prediction agree."""
     if found.skips_slices:
         return "The mask has empty slices between drawn ones."
@@ -56,7 +56,7 @@ def note_of(found: Comparison, names: Sequence[str], *, is_flat: bool) -> str:
     return _difference(found, names)
 
 
-def _difference(found: Comparison, names: Sequence[str]) -> str:
+def _difference(found: MaskAgreement, names: Sequence[str]) -> str:
     region = int(region_doubts(found).argmax())
     name, dice = names[region], found.dice[region]
     if np.isnan(dice) or dice >= _AGREES:

@@ -12,7 +12,7 @@ from statistics import fmean
 
 from scipy.special import bdtr
 
-from fedward_imaging.segmentation.label_check.comparison import Comparison, Repair, Trial
+from fedward_imaging.segmentation.label_check.comparison import MaskAgreement, Repair, Trial
 from fedward_imaging.segmentation.label_check.single_case import FITS, is_clear
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, MOST_LOG_RATIO, Cause, Estimate, Evidence
 
@@ -24,7 +24,7 @@ _SIGNIFICANCE = 0.001
 _ODDS = 3
 """A trial correction of the masks must clearly help at least this many patients for each patient that it harms."""
 
-Patient = Sequence[Comparison]
+Patient = Sequence[MaskAgreement]
 
 
 def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence:

@@ -45,7 +45,7 @@ class Point:
 
 def pooled_auc(sites: Iterable[Mapping[str, Histogram]]) -> float | None:
     """Return the pooled AUC, averaged over the classes that have positive and negative cases."""
-    values = [_Pool(each).auc() for each in per_class(sites).values() if _has_both_labels(each)]
+    values = [_MergedHistograms(each).auc() for each in per_class(sites).values() if _has_both_labels(each)]
     return fmean(values) if values else None
 
 
@@ -66,14 +66,14 @@ def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
     """
     if not _has_both_labels(sites):
         return None
-    pool = _Pool(sites)
-    auc = pool.auc()
-    patients = min(pool.positive.patients, pool.negative.patients)
+    merged = _MergedHistograms(sites)
+    auc = merged.auc()
+    patients = min(merged.positive.patients, merged.negative.patients)
     if patients < FEWEST_PATIENTS:
         return Estimate(auc)
-    low, high = newcombe_limits(auc, pool.positive.effective_cases, pool.negative.effective_cases)
+    low, high = newcombe_limits(auc, merged.positive.effective_cases, merged.negative.effective_cases)
     if 1e-12 < auc < 1 - 1e-12:
-        error = math.sqrt(pool.sampling_variance() + pool.binning_variance())
+        error = math.sqrt(merged.sampling_variance() + merged.binning_variance())
         factor = math.exp(-Z * error / (auc * (1 - auc)))
         low = min(low, auc * factor / (auc * factor + 1 - auc))
         high = max(high, auc / (auc + (1 - auc) * factor))
@@ -82,7 +82,7 @@ def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
 
 def binning_error(sites: Sequence[Histogram]) -> float:
     """Return a 95 % bound on how far the AUC from the sites' histograms lies from the AUC of the exact scores."""
-    return Z * math.sqrt(_Pool(sites).binning_variance()) if _has_both_labels(sites) else 0.0
+    return Z * math.sqrt(_MergedHistograms(sites).binning_variance()) if _has_both_labels(sites) else 0.0
 
 
 def share_correct(groups: Sequence[Group]) -> Estimate | None:
@@ -103,9 +103,9 @@ def roc_curve(sites: Sequence[Histogram]) -> list[Point]:
     """Return up to a few hundred points of a class's pooled ROC curve, by falling threshold."""
     if not _has_both_labels(sites):
         return []
-    pool = _Pool(sites)
+    merged = _MergedHistograms(sites)
     found, mistaken = (
-        np.append(0, np.cumsum(side.total[::-1]) / side.cases).round(9) for side in (pool.positive, pool.negative)
+        np.append(0, np.cumsum(side.total[::-1]) / side.cases).round(9) for side in (merged.positive, merged.negative)
     )
     thresholds = probability_at(LAST_BIN + 0.5 - np.arange(_BINS + 1, dtype=np.float64))
     length = found + mistaken
@@ -171,7 +171,7 @@ class _Side:
         self.effective_cases = effective_cases(groups)
 
 
-class _Pool:
+class _MergedHistograms:
     """The positive and the negative cases of one class at all sites."""
 
     def __init__(self, sites: Sequence[Histogram]) -> None:

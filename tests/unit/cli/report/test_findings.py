@@ -25,7 +25,7 @@ from fedward_cli.records import (
     write_record,
 )
 from fedward_cli.report import write_report
-from fedward_cli.report.comparison import Comparison
+from fedward_cli.report.comparison import RunComparison
 from fedward_cli.report.findings import write_result
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_protocol.plan import Evaluation
@@ -199,7 +199,7 @@ def test_the_card_names_the_fold_and_a_comparison_warns_of_different_ones(tmp_pa
     for name, fold in (("a", 0), ("b", other)):
         shown(tmp_path / name, runs.result(sites=runs.site_results(("north",), 6, validation_fold=fold)))
         assert f"{fold} at north" in (tmp_path / name / "model-card.md").read_text("utf-8")
-    assert ("validationFold" in " ".join(Comparison([tmp_path / "a", tmp_path / "b"]).notes())) == bool(other)
+    assert ("validationFold" in " ".join(RunComparison([tmp_path / "a", tmp_path / "b"]).notes())) == bool(other)
 
 
 def test_a_site_that_left_a_clusters_job_and_reported_no_check_is_named(tmp_path):

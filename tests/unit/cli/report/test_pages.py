@@ -23,7 +23,7 @@ from fedward_cli.prediction.classification_page import HeatMapsPage
 from fedward_cli.prediction.page import OutlinesPage
 from fedward_cli.records import BASELINES, Problem, write_record
 from fedward_cli.report import label_check, write_report
-from fedward_cli.report.comparison import Comparison
+from fedward_cli.report.comparison import RunComparison
 from fedward_cli.study.pages import as_html
 from fedward_cli.study.review import review
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
@@ -56,7 +56,7 @@ def report(folder, last_site=LONG):
 
 
 def comparison(folder):
-    return Comparison([runs.write(folder / name, runs.result()) for name in ("short", LONG)]).write(folder)
+    return RunComparison([runs.write(folder / name, runs.result()) for name in ("short", LONG)]).write(folder)
 
 
 def labels(folder, highest_doubt=0.9, first_note="The mask is mirrored."):

@@ -18,7 +18,7 @@ from fedward_cli.main import app
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
-from fedward_cli.report.comparison import Comparison, compare_runs
+from fedward_cli.report.comparison import RunComparison, compare_runs
 from fedward_cli.report.data import overall_curve
 from fedward_cli.report.overview import STEPS_ALONE, by_hospital, comparison_note
 from fedward_cli.report.scoreboard import scoreboard
@@ -306,7 +306,7 @@ def test_the_duration_of_a_continued_run_is_not_given_as_that_of_all_rounds(tmp_
     first = runs.write(tmp_path / "first", runs.result())
     continued = runs.write(tmp_path / "continued", runs.result(attempt=2))
     assert "in 6 rounds (0:03:20 since the last start)" in Page(continued).text
-    assert ["duration", "0:03:20", "0:03:20 since the last start"] in Comparison([first, continued]).facts().rows
+    assert ["duration", "0:03:20", "0:03:20 since the last start"] in RunComparison([first, continued]).facts().rows
 
 
 def test_the_test_of_another_model_is_not_shown(tmp_path):

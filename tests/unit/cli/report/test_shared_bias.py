@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from scipy.special import expit, logit, ndtr
 
-from fedward_cli.records.pooling import Pool, SiteEvaluation
+from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
 from fedward_cli.records.result import Classification, ClassifiedTarget
 from fedward_protocol.privacy.gaussian import gaussian_mu
 from fedward_protocol.scores.estimates.noisy import NoisySummary
@@ -27,6 +27,6 @@ def test_the_interval_within_sites_covers_the_auc_of_narrow_probabilities():
 
     target = ClassifiedTarget(name="diagnosis", classes=("well", "ill"), threshold=0.2)
     rule = Classification(targets=(target,), labels={"ill": "ill"})
-    pools = [Pool("test", {name: site() for name in "abc"}, classification=rule) for _ in range(20)]
+    pools = [CombinedEvaluation("test", {name: site() for name in "abc"}, classification=rule) for _ in range(20)]
     within = [score for pool in pools for score in pool.scores() if score.statistic == "within sites"]
     assert sum(score.low <= ndtr(1.5 / 2**0.5) <= score.high for score in within) >= 18

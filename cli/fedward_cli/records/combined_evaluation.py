@@ -49,8 +49,8 @@ class SiteEvaluation:
         return name in self.metrics and self.metrics[name].count > 0
 
 
-class Pool:
-    """Pools the sites' evaluations of one split into scores and curves.
+class CombinedEvaluation:
+    """Combines the sites' evaluations of one split into scores and curves.
 
     `regions` and `classification` describe the built-in task, if the job has one.
     """
