@@ -8,7 +8,7 @@ from fedward_autoconfig.inputs.channels import has_some_channels, lacking_channe
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.plan.model import DINOV2_PROBE
+from fedward_protocol.networks.table import DEFAULT_PROBE
 
 _EXTERNAL = ("spec", "evaluation", "externalSites")
 _ALONE = ("spec", "evaluation", "trainAlone")
@@ -68,9 +68,12 @@ def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
         yield _EXTERNAL, f"a site that does not train has no values for model.local; {remedy}"
     if fraction and fraction + spec.data.withheld_from_test >= 1:
         yield _TEST, "leaves no training patients beside data.validationFraction; lower one of the two"
-    is_probe = spec.built_in_task and spec.model.network and spec.model.network.name == DINOV2_PROBE
+    is_probe = spec.built_in_task and spec.model.network and spec.model.network.row.is_probe
     if not (spec.data.validation_fraction or is_probe):
-        yield _VALIDATION, f"can be 0 only for a {DINOV2_PROBE}, whose validation chooses nothing; raise or remove it"
+        yield (
+            _VALIDATION,
+            f"can be 0 only for a {DEFAULT_PROBE.name}, whose validation chooses nothing; raise or remove it",
+        )
     if not spec.data.validation_fraction and spec.rounds.patience:
         yield _VALIDATION, "leaves no scores by which rounds.patience could stop the job; remove one of the two"
     if fraction and spec.model.bundle:

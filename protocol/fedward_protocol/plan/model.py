@@ -8,7 +8,7 @@ from typing import Annotated
 from pydantic import Field, JsonValue
 
 from fedward_protocol.networks.row import BuiltInNetwork
-from fedward_protocol.networks.table import DEFAULT_NETWORK, DEFAULT_PROBE, network_named, network_names
+from fedward_protocol.networks.table import DEFAULT_NETWORK, network_named, network_names
 from fedward_protocol.plan.base import Frozen, is_unset
 from fedward_protocol.pretrained import WeightsName
 from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_in_task
@@ -16,7 +16,6 @@ from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """The pattern of a path in `script.include`. No part begins with a dot, so it cannot leave the program's folder."""
 
-DINOV2_PROBE = DEFAULT_PROBE.name
 _OWN_NETWORKS = ", ".join(network_names(lambda row: not (row.is_in_monai or row.task.has_targets)))
 _CLASSIFIERS = " or ".join(network_names(lambda row: row.task.has_targets))
 _PRETRAINED_NETWORKS = ", ".join(network_names(lambda row: row.weights))

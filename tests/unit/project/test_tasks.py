@@ -16,6 +16,8 @@ from fedward_protocol.tasks import TASKS
 
 TABLES = {
     "protocol/fedward_protocol/tasks.py",
+    "protocol/fedward_protocol/networks/row.py",
+    "protocol/fedward_protocol/networks/table.py",
     "protocol/fedward_autoconfig/tasks.py",
     "node_image/fedward_imaging/datasets/tasks.py",
     "cli/fedward_cli/tasks/__init__.py",
