@@ -9,7 +9,7 @@ import typer
 
 from fedward_cli.commands.terminal import progress_bar
 from fedward_cli.errors import FAILED, InputError
-from fedward_imaging.progress import steps_as_phases
+from fedward_imaging.progress import phase, steps_as_phases
 
 data = typer.Typer(
     no_args_is_help=True, help="Import DICOM or annotations, check data sets, and split one into simulated hospitals."
@@ -171,7 +171,7 @@ def split(
         weights = None if shares is None else [float(share) for share in shares.split(",")]
     except ValueError:
         raise InputError(f"--shares {shares}: give one number for each site, such as 8,4,2,1") from None
-    with progress_bar():
+    with progress_bar(), phase("dividing"):
         result = split_dataset(
             source,
             out,

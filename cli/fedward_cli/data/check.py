@@ -102,7 +102,7 @@ def check_folders(
     for folder in dict.fromkeys(folders):
         try:
             advance = partial(progress, f"reading {folder}")
-            with phase(visible(str(folder))):
+            with phase(visible(f"checking {folder}")):
                 surveys[folder] = survey(
                     folder,
                     data,

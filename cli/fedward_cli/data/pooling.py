@@ -108,7 +108,7 @@ def write_pool(
     if 0 < len(flat := [site for site, found in chosen.items() if found.is_flat]) < len(chosen):
         raise InputError(f"there are 2D images at {listed(flat)}, and volumes at the other sites; pool each kind apart")
     pool = _declaration(sites, chosen, splits)
-    with _as_input_error(f"{listed(chosen)} cannot be pooled"):
+    with _as_input_error(f"{listed(chosen)} cannot be pooled"), phase("pooling the sites"):
         PooledDataset(out, pool, selection).check_channels()
     _write(out / POOL_FILE, pool.model_dump_json(indent=2) + "\n")
     members = (each for found in chosen.values() for each in found.used if each.split in splits)
@@ -152,7 +152,7 @@ def _write(path: Path, text: str) -> None:
 def _read(site: str, folder: Path, selection: Selection) -> _Site:
     if is_pool(folder):
         raise InputError(f"{site}: {folder} is a pool; name the folders of its sites instead")
-    with _as_input_error(f"{site}: {folder}"), phase(site):
+    with _as_input_error(f"{site}: {folder}"), phase(f"checking {site}"):
         return _split(site, open_dataset(folder.resolve(), selection))
 
 

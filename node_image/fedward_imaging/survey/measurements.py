@@ -270,7 +270,7 @@ def _distribution(ordered: NDArray[np.float32], quantiles: int) -> Distribution:
 
 def _quantiles(ordered: NDArray[np.float32], count: int) -> NDArray[np.float32]:
     ranks = (np.arange(count) + 0.5) * ordered.size / count
-    return ordered[ranks.astype(int)]
+    return np.asarray(ordered[ranks.astype(int)])
 
 
 def scale_of(values: NDArray[np.float32]) -> Scale:

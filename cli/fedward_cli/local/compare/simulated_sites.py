@@ -20,6 +20,7 @@ from fedward_cli.records import parse, write_record
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.wording import plural
 from fedward_imaging.cpu import reading_threads
+from fedward_imaging.progress import phase
 from fedward_protocol.plan import Data
 
 
@@ -61,15 +62,16 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
             _check_same_sites(record, wanted, out)
         say(f"dividing {source} into {count} sites in {folder}")
         write_record(record, wanted)
-        divided = split_dataset(
-            source,
-            folder,
-            sites=count,
-            targets=request.targets,
-            patient_pattern=wanted.patient_pattern,
-            layout=wanted.layout,
-            threads=reading_threads(),
-        )
+        with phase("dividing"):
+            divided = split_dataset(
+                source,
+                folder,
+                sites=count,
+                targets=request.targets,
+                patient_pattern=wanted.patient_pattern,
+                layout=wanted.layout,
+                threads=reading_threads(),
+            )
         if divided.declared_test_cases:
             say(f"the external site test has the data set's own {plural(divided.declared_test_cases, 'test case')}")
         for notice in (*divided.left_out, *divided.notices):
