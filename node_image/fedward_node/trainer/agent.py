@@ -57,8 +57,6 @@ REPORT_FAILURE_S = 60.0
 """How long a site that cannot take part tries to report this: longer than a hub takes to restart."""
 _CLOSING_S = 60.0
 """How long a hub may take after a round's deadline and grace period to send its next instruction."""
-_LONGEST_ABSENCE_S = 900.0
-"""How long an external site prepares its cases before it connects to report that it is at work."""
 _PREPARATION_POLL_S = 10.0
 _SLOWER_FOR_TASKS = 30
 """How many times longer the longest pause before repeating a task is than that before repeating a call.
@@ -82,6 +80,8 @@ class Assignment:
         gateway: host:port.
         gateway_ca: the PEM file of the CA certificates that verify the gateway.
         data: the data set's folder; without it, no cohort is kept.
+        absence_s: how long an external site prepares its cases before it connects to report that it is at work. It is
+            half of the shortest deadline that progress extends.
     """
 
     plan: Plan
@@ -90,6 +90,7 @@ class Assignment:
     gateway: str
     gateway_ca: Path
     data: Path | None = None
+    absence_s: float = 900.0
 
 
 async def take_part(assignment: Assignment, program: ProgramProcess, backoff: Backoff = BACKOFF) -> None:
@@ -140,6 +141,7 @@ class Agent:
             self._cohort = CohortKeeper(gateway, self._plan, assignment.data, assignment.state, assignment.job_token)
         self._throughput = Throughput()
         self._gpu = GpuUsage()
+        self._absence_s = assignment.absence_s
         self._activity = Activity(self._plan.rounds.deadline_s)
         self._has_warned_of_waits = False
         self._most_samples = 0
@@ -195,7 +197,7 @@ class Agent:
 
     async def _report_preparation(self) -> None:
         """Report that a long preparation advances. No round waits for an external site, so its test may be open."""
-        await asyncio.sleep(min(self._plan.rounds.deadline_s / 2, _LONGEST_ABSENCE_S))
+        await asyncio.sleep(self._absence_s)
         self._activity.begin("preparation")
         self._session = self._open_session(Cases(0, 0, 0))
         self._report(0, "wait")

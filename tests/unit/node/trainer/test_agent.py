@@ -79,10 +79,12 @@ async def start(tmp_path, program):
     """Start agents at a site; the test's end kills them."""
     agents = []
 
-    def start(site, program=program, **fields):
+    def start(site, program=program, absence_s=900, **fields):
         path, ca = tmp_path / "job-token", site.folder / "tls/ca.crt"
         path.write_bytes(site.envelope(**fields))
-        assignment = Assignment(site.plan, path, tmp_path / "trainer", f"127.0.0.1:{site.port}", ca)
+        assignment = Assignment(
+            site.plan, path, tmp_path / "trainer", f"127.0.0.1:{site.port}", ca, absence_s=absence_s
+        )
         agents.append(asyncio.create_task(take_part(assignment, program, Backoff(0.001, 0.001))))
         return agents[-1]
 
@@ -508,11 +510,11 @@ async def test_an_external_site_reports_a_long_preparation_and_then_its_cases(si
     changes = {
         "sites": ("elsewhere", site.token().site),
         "evaluation": site.plan.evaluation.model_copy(update={"external_sites": (site.token().site,)}),
-        "rounds": site.plan.rounds.model_copy(update={"deadline_s": 0.001, "quorum": 1}),
+        "rounds": site.plan.rounds.model_copy(update={"quorum": 1}),
     }
     site.plan = site.plan.model_copy(update=changes)
     hub.heartbeat_s = 0.01
-    start(site, program)
+    start(site, program, absence_s=0)
     assert (await hub.receive("progress")).advances
     program.may_continue.set()
     assert (await hub.receive("hello")).skipped_cases == 7
