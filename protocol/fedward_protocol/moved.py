@@ -305,8 +305,6 @@ RENAMED: dict[str, str] = {
     "fedward_protocol.classifier.MOBILENET_WITH_PRIVACY": "fedward_protocol.networks.deprecated.MOBILENET_WITH_PRIVACY",
     "fedward_protocol.classifier.has_mobilenet": "fedward_protocol.classifier.trains_all_layers",
     "fedward_protocol.datasets.comparison.any_of": "fedward_protocol.text.any_of",
-    "fedward_protocol.datasets.comparison.listed": "fedward_protocol.text.listed",
-    "fedward_protocol.datasets.comparison.per_axis": "fedward_protocol.text.per_axis",
     "fedward_protocol.datasets.opt_out_matching.Verdict": "fedward_protocol.datasets.opt_out_matching.LineMatch",
     "fedward_protocol.label_check.findings.Finding": "fedward_protocol.label_check.findings.CaseFinding",
     "fedward_protocol.label_check.verdicts.Verdict": "fedward_protocol.label_check.verdicts.LabelJudgement",
