@@ -95,7 +95,8 @@ def test_the_check_of_labels_is_shown(root, tmp_path):
 
 
 @pytest.mark.usefixtures("segmentation_server")
-def test_the_run_keeps_its_erasure_and_takes_more_rounds_without_the_covariance(root, tmp_path):
+def test_the_run_keeps_its_erasure_and_takes_more_rounds_without_the_covariance(root, tmp_path, monkeypatch):
+    monkeypatch.setenv("FEDWARD_RECORD_FOLDER", str(tmp_path / "records"))  # other tests have checked these data
     folder = Folder(shutil.copytree(root / "out", tmp_path / "out"))
     releases.run_command("0.5.0", "audit", "patient", "case07", "--from", folder.out, "--erase")
     logged = verify(folder.audit("north"))
