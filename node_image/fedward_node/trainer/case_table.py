@@ -1,4 +1,7 @@
-"""The table of single cases, the worst first. It names patients, and stays at the site."""
+"""The table of single cases, the worst first. It names patients, and stays at the site.
+
+For a program that submits probabilities, `label_error` is the largest distance between a probability and its label.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Encode and decode arrays of numbers with 32, 16 or 8 bits for each value.
 
 Decoding is at most one IEEE 754 multiplication, so every machine gets the same bits.
+
+Rounding changes a value by at most 0.05 % or 3e-8 in fp16, which ends at 65,504, and by 0.4 % in bf16. In int8, the
+error is at most 0.4 % of the largest value in its group.
 """
 
 from __future__ import annotations

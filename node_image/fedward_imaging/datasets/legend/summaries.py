@@ -27,7 +27,10 @@ from fedward_protocol.reasons import RefusedError
 FEWEST_FILES = 64
 MOST_FILES = 4096
 _MOST_VOXELS = 1 << 30
-"""The number of voxels to read from label maps, which bounds the time that finding the cases takes."""
+"""The number of voxels to read from label maps, which bounds the time that finding the cases takes.
+
+A rare label that is not declared can therefore be missed in a large data set, and its cases are then unusable.
+"""
 _MANY_SHADES = 32
 _MOST_CHANGES = 0.7
 """Of the drawn voxels of a mask with many shades, the share that may differ from the next voxel."""
