@@ -4,7 +4,7 @@ import json
 
 import pytest
 from tests.unit.cli import runs
-from tests.unit.cli.study.test_compare import EXAMPLE
+from tests.unit.cli.compare.test_compare import EXAMPLE
 from tests.unit.imaging.datasets import classified_sites
 from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 
