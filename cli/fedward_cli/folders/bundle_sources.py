@@ -14,16 +14,20 @@ def copied_sources(modules: Sequence[str]) -> dict[str, str]:
     """Return the source code of these modules by file name, changed so that the files work side by side in one folder.
 
     The modules of Fedward that they import are included, and `from package.module import` becomes `from module import`.
+
+    Raises:
+        ValueError: two of the modules have the same file name.
     """
     sources = {}
     waiting = list(modules)
-    copied = set()
+    copied: dict[str, str] = {}
     while waiting:
         module = waiting.pop()
-        copied.add(module)
         package, _, name = module.rpartition(".")
+        if copied.setdefault(name, module) != module:
+            raise ValueError(f"{module} and {copied[name]} would both be {name}.py in a bundle; rename one of them")
         text = (resources.files(package) / f"{name}.py").read_text(encoding="utf-8")
-        waiting += [found["path"] for found in _OWN_IMPORT.finditer(text) if found["path"] not in copied]
+        waiting += [found["path"] for found in _OWN_IMPORT.finditer(text) if found["path"] not in copied.values()]
         sources[f"{name}.py"] = _OWN_IMPORT.sub(r"from \g<name> import", text)
     return sources
 

@@ -147,6 +147,21 @@ def test_a_networks_copy_in_a_bundle_imports_only_what_the_bundle_has_or_require
     assert outside - {"monai", "numpy", "safetensors"} == {"torch", *row.packages}
 
 
+@pytest.mark.parametrize("name", OWN_NETWORKS)
+def test_a_networks_modules_fit_beside_the_others_of_its_bundle(name):
+    row = NETWORKS[name]
+    other = {SEGMENTATION: "segmentation.fitted_windows", CLASSIFICATION: "classification.classify"}[row.task]
+
+    together = copied_sources([f"fedward_imaging.{other}", row.module])
+
+    assert copied_sources([row.module]).items() < together.items()
+
+
+def test_no_module_replaces_another_of_its_name_in_a_bundle():
+    with pytest.raises(ValueError, match=r"would both be layers\.py"):
+        copied_sources(["fedward_imaging.training.layers", "fedward_imaging.classification.layers"])
+
+
 @pytest.mark.parametrize("name", [name for name, row in NETWORKS.items() if row.since and row.since > (0, 4)])
 def test_the_hub_refuses_a_network_that_is_newer_than_a_site(name):
     spec = {"model": {"network": {"name": name}}}
