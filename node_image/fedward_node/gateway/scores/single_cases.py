@@ -15,8 +15,10 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 Mask = NDArray[np.bool_]
 
-MOST_NBYTES = 256 << 20
-"""Protects the gateway's memory from a faulty trainer. It holds 1.5 million cases with 14 findings."""
+MOST_NBYTES = 96 << 20
+"""Protects the gateway's memory from a faulty trainer. It holds 550,000 cases with 14 findings."""
+MOST_CASES = 600_000
+"""The noisy sums of a class take 1.2 kB of memory for each case, a hundred times as much as the case's message."""
 
 
 class CaseChunks:
@@ -71,9 +73,16 @@ class Cases:
     """The per-case scores that a trainer has sent its gateway for one evaluation.
 
     `patients` has the patient of each case, as a number from 0 upwards.
+
+    Raises:
+        RefusedError: BAD_METRICS; there are too many cases.
     """
 
     def __init__(self, message: pb.SingleCases) -> None:
+        if len(message.patients) > MOST_CASES:
+            raise RefusedError(
+                Reason.BAD_METRICS, f"more than {MOST_CASES:,} cases are scored; hold out fewer patients"
+            )
         self.message = message
         _, patients = np.unique(np.array(message.patients, np.int64), return_inverse=True)
         self.patients: NDArray[np.intp] = patients
@@ -84,10 +93,12 @@ class Cases:
         Raises:
             RefusedError: BAD_METRICS; the column has not one value for each case.
         """
-        values = np.array(columns[name].values) if name in columns else np.full(len(self.patients), np.nan)
+        if name not in columns:
+            return np.full(len(self.patients), np.nan)
+        values = columns[name].values
         if len(values) != len(self.patients):
             raise RefusedError(Reason.BAD_METRICS, "the scores of single cases have different lengths")
-        return values
+        return np.array(values)
 
     def subgroups(self, allowed: Mapping[str, Sequence[str]]) -> Iterator[Subgroup]:
         """Yield a subgroup for each column and value in `allowed`, even if it has no members.

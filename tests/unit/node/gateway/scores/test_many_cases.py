@@ -16,7 +16,7 @@ from tests.unit.node.scoring import (
     trainers_evaluation,
 )
 
-from fedward_node.gateway.scores.single_cases import MOST_NBYTES, CaseChunks
+from fedward_node.gateway.scores.single_cases import MOST_CASES, MOST_NBYTES, CaseChunks, Cases
 from fedward_node.trainer.case_chunks import detach_cases
 from fedward_node.trainer.session import GatewayClient, Session
 from fedward_protocol.job_token import EvaluationLimits
@@ -100,4 +100,10 @@ def test_chunks_cannot_fill_the_gateways_memory():
     chunks.add(b"x")
     with pytest.raises(RefusedError) as caught:
         chunks.add(bytes(MOST_NBYTES))
+    assert caught.value.reason is Reason.BAD_METRICS
+
+
+def test_a_small_message_of_very_many_cases_cannot_fill_it_either():
+    with pytest.raises(RefusedError) as caught:
+        Cases(pb.SingleCases(patients=[0] * (MOST_CASES + 1)))
     assert caught.value.reason is Reason.BAD_METRICS
