@@ -25,7 +25,7 @@ from fedward_cli.jobs.overrides import Override, apply_overrides, origin_of
 from fedward_cli.records import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
-from fedward_operator.hub.cautions import cautions, other_split
+from fedward_operator.hub.cautions import cautions, other_method, other_split
 from fedward_operator.hub.defaults import assumed_direction, with_defaults_of
 from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.planning import (
@@ -171,6 +171,8 @@ class JobFile:
         sites = self.site_data.statistics.values() if self.site_data else ()
         capabilities = capabilities_of(self.job.spec)
         of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
+        if self.configuration:
+            of_spec += other_method(each.reason for each in self.configuration.choices)
         return [*of_spec, *cautions(self.given, plan, self.earlier, sites, capabilities), *of_split]
 
     def data_folder(self, site: str) -> Path:

@@ -2,25 +2,46 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from pathlib import Path
 
 from fedward_cli.jobs.findings import SiteData, in_brief
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.privacy.account import allowance_of
-from fedward_cli.records import WARNINGS, Warnings, write_record
+from fedward_cli.records import WARNINGS, DataWarning, Warnings, parse, write_record
 from fedward_cli.records.preparation import severity_of
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Plan
 
 
-def review_findings(out: Path, job: JobFile, plan: Plan, found: SiteData, say: Callable[[str], None]) -> None:
-    """Show the warnings that the plan leaves unsolved, and store them in `out` with the notes and the classes."""
+def review_findings(
+    out: Path, job: JobFile, plan: Plan, found: SiteData, say: Callable[[str], None], only: Set[str] | None = None
+) -> None:
+    """Show the warnings that the plan leaves unsolved, and store them in `out` with the notes and the classes.
+
+    If `only` names sites, what is stored about the others stays: repairing their data does not repair a trained model.
+    """
     findings = found.unsolved(plan.training, plan.data.modalities)
     for line in in_brief([each for each in findings if severity_of(each.warning) == "warning"]):
         say(f"warning: {line}")
     classes = {site: each.targets for site, each in found.statistics.items() if each.targets}
     warnings = tuple(each.warning for each in findings)
-    write_record(out / WARNINGS, Warnings(warnings=warnings, classes=classes if _may_count(job, plan) else {}))
+    record = Warnings(warnings=warnings, classes=classes if _may_count(job, plan) else {})
+    path = out / WARNINGS
+    if only is not None and path.exists():
+        record = _updated(parse(Warnings, path.read_bytes(), str(path)), record, only)
+    write_record(path, record)
+
+
+def _updated(stored: Warnings, fresh: Warnings, sites: Set[str]) -> Warnings:
+    """Return the stored record with the fresh entries about `sites`. Near copies are left to `record_near_copies`."""
+
+    def is_replaced(warning: DataWarning) -> bool:
+        return warning.code != NoticeCode.NEAR_COPIES and not sites.isdisjoint(warning.sites)
+
+    kept = [each for each in stored.warnings if not is_replaced(each)]
+    classes = stored.classes | {site: own for site, own in fresh.classes.items() if site in sites}
+    return Warnings(warnings=(*kept, *filter(is_replaced, fresh.warnings)), classes=classes)
 
 
 def _may_count(job: JobFile, plan: Plan) -> bool:

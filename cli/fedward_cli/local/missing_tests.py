@@ -7,8 +7,8 @@ from collections.abc import Collection
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.observation.evaluations import TEST_MISSING
 from fedward_cli.records import Problem, Result
+from fedward_cli.records.findings import TEST_MISSING
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
 
@@ -16,6 +16,11 @@ from fedward_protocol.reasons import Reason
 def lacks_tests(result: Result) -> bool:
     """Return whether a local run has completed without the test of some site."""
     return not result.fetched and any(TEST_MISSING in problem.detail for problem in result.problems)
+
+
+def unused_sites(result: Result, plan: Plan) -> set[str]:
+    """Return the sites on whose data nothing of a completed run rests: the external ones that have no score."""
+    return set(filter(plan.is_external, plan.sites)) - {score.site for score in result.scores}
 
 
 async def reopen_tests(folder: Folder, plan: Plan) -> tuple[str, ...] | None:

@@ -20,10 +20,13 @@ from fedward_protocol.plan import Plan
 _SCORED: tuple[Part, ...] = ("test", "validation")
 
 
-def record_near_copies(folder: Folder, job: JobFile, plan: Plan, found: SiteData | None) -> None:
+def record_near_copies(
+    folder: Folder, job: JobFile, plan: Plan, found: SiteData | None, *, again: bool = False
+) -> None:
     """Replace a completed run's warnings about near copies by one that says what they mean for its scores.
 
     The splits are taken from the cohorts, because a resumed or continued job may have others than a new one would.
+    With `again`, the model was trained earlier, so deleting a copy since then does not clear the stored warning.
     """
     if not (found and found.near_copies and plan.rounds.count):
         return
@@ -31,6 +34,8 @@ def record_near_copies(folder: Folder, job: JobFile, plan: Plan, found: SiteData
     stored = parse(Warnings, path.read_bytes(), str(path)) if path.exists() else Warnings()
     others = [each for each in stored.warnings if each.code != NoticeCode.NEAR_COPIES]
     warning = _warning(folder, job, plan, found.near_copies)
+    if again and not warning.needs_action and len(others) < len(stored.warnings):
+        return
     write_record(path, stored.model_copy(update={"warnings": (warning, *others)}))
 
 

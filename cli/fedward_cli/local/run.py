@@ -26,7 +26,7 @@ from fedward_cli.local.attempts import begin
 from fedward_cli.local.compare.baselines import add_baselines
 from fedward_cli.local.continuation import continue_run
 from fedward_cli.local.data_review import review_findings
-from fedward_cli.local.missing_tests import lacks_tests
+from fedward_cli.local.missing_tests import lacks_tests, unused_sites
 from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import check_trainer_installed
@@ -127,7 +127,7 @@ def _run(
             found = job.site_data
             if attempt.plan.model.is_built_in and not is_reviewed:
                 found = found or survey_sites(job, view.say)
-                cautions = _review_data(folder, job, attempt.plan, found, view)
+                cautions = _review_data(folder, job, attempt.plan, found, view, before)
             elif not attempt.plan.model.is_built_in:
                 _review_declarations(folder, job, view.say, is_complete=before is not None)
                 if found is None and has_work and attempt.plan.rounds.count:
@@ -142,20 +142,23 @@ def _run(
         view.close()
 
 
-def _review_data(folder: Folder, job: JobFile, plan: Plan, found: SiteData, view: View) -> list[str]:
+def _review_data(
+    folder: Folder, job: JobFile, plan: Plan, found: SiteData, view: View, before: Result | None
+) -> list[str]:
     """Show warnings about the sites' data and the job's privacy settings before a local run trains.
 
     The warnings about the data, and the data's label values, are stored in the run's folder. Return only the warnings
-    which say that noise or privacy filters may keep the model from learning much.
+    which say that noise or privacy filters may keep the model from learning much. `before` is the result of a run
+    that has completed, whose record of the data that it has used stays.
     """
-    review_findings(folder.out, job, plan, found, view.say_about_data)
+    review_findings(folder.out, job, plan, found, view.say_about_data, unused_sites(before, plan) if before else None)
     cautions = list(learning_warnings(job, plan, found))
     for warning in (*cautions, *privacy_warnings(job, plan, found)):
         view.say(f"warning: {warning}")
     for warning in subgroup_warnings(job, plan):
         view.say_about_data(f"warning: {warning}")
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)
-    if commands := commands_of(plan):
+    if (commands := commands_of(plan)) and not (before and lacks_tests(before)):
         commands.note_data(folder.out, plan, map(job.data_folder, largest_first))
     return cautions
 

@@ -438,7 +438,7 @@ class Run:
         result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
         if ending.state == "Completed":
             result = with_delivered_file(result, self.folder, self.attempt.plan)
-            record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data)
+            record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data, again=self.testing is not None)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)
         elif self.testing is not None:
             return result  # the stored result stays, because the model is complete whatever becomes of the test

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fedward_cli.observation.observe import History, means
 from fedward_cli.records import SPLITS, SiteResult, Split
 from fedward_cli.records.combined_evaluation import SiteEvaluation
+from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.records.metrics import split_name
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
@@ -19,8 +20,6 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 Evaluations = dict[Split, dict[str, SiteEvaluation]]
 
-TEST_MISSING = "no result arrived before the job ended"
-"""By these words a stored result, also of an earlier release, is known to lack a site's test."""
 _MOST_NAMES = 8
 
 

@@ -18,6 +18,8 @@ CLASS_TABLE = "classes"
 
 # The codes of the problems that only a local run can record.
 DATA_CHANGED = "DataChanged"
+TEST_MISSING = "no result arrived before the job ended"
+"""By these words a stored result, also of an earlier release, is known to lack a site's test."""
 RESULT_OUTDATED = "ResultOutdated"
 LABELS_CONTRADICTED = "LabelsContradicted"
 WRONG_LABELS_LEARNT = "WrongLabelsLearnt"

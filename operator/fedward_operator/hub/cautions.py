@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from fedward_autoconfig.classification.rules import TOO_SHORT_FOR_A_HEAD
 from fedward_autoconfig.classification.targets import names_show_positive
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
 from fedward_autoconfig.inputs.channels import unused_channels
@@ -12,6 +13,7 @@ from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities,
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
+from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
@@ -121,3 +123,13 @@ def _guessed_positives(given: Mapping[str, Any], plan: Plan, earlier: EarlierMod
                 "swaps sensitivity and specificity",
                 f"give the order, as in --target {target.name}={negative},{positive}",
             )
+
+
+def other_method(reasons: Iterable[str]) -> Iterator[str]:
+    """Yield a warning if the `reasons` of the automatic choices show that few rounds have changed the method."""
+    if any(TOO_SHORT_FOR_A_HEAD in reason for reason in reasons):
+        yield Advice(
+            f"a classifier that begins with fewer than {FIRST_STEP} rounds is fine-tuned, also if rounds are added, "
+            "whereas a longer job trains only a linear head",
+            f"to try that method, start a new run with at least {FIRST_STEP} rounds",
+        )

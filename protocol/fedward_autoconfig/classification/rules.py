@@ -34,6 +34,8 @@ from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tasks import CLASSIFICATION
 
+TOO_SHORT_FOR_A_HEAD = f"a linear head would learn nothing before round {FIRST_STEP}, so the last blocks are fine-tuned"
+"""The reason by which stored choices are known to have changed the method for the sake of a short run."""
 _MOST_SLICES = {"quick": 24, "full": 48}
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
@@ -196,8 +198,7 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
     if draft.is_private:
         blocks, reason = 0, "noise on millions of parameters would erase the pretraining, so only a linear head trains"
     elif draft.is_quick and 0 < (draft.get("rounds.count") or 0) < FIRST_STEP and not draft.get("training.penalties"):
-        blocks = _TRAINED_BLOCKS
-        reason = f"a linear head would learn nothing before round {FIRST_STEP}, so the last blocks are fine-tuned"
+        blocks, reason = _TRAINED_BLOCKS, TOO_SHORT_FOR_A_HEAD
     elif draft.is_quick or draft.get("training.penalties"):
         blocks, reason = 0, "the backbone stays frozen, so each case passes it once and only a linear head travels"
     else:

@@ -10,6 +10,7 @@ from statistics import fmean
 
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split, read_rounds, shown_metric
 from fedward_cli.records.compared import FALSE_ALARMS
+from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
 from fedward_cli.report.paired.linear_heads import is_linear_head
@@ -103,7 +104,14 @@ class PairedScores:
     def _comparable(self, runs: Sequence[Trained]) -> list[Trained]:
         """Return the runs that have scores of single cases, and predict the same as the reference."""
         scored = [run for run in runs if self._cases[run.folder]]
-        if unscored := [f"({run})" for run in runs if run not in scored]:
+        left_out = [run for run in runs if run not in scored]
+        untested = [run for run in left_out if any(TEST_MISSING in each.detail for each in run.result.problems)]
+        if untested:
+            self.warnings.append(
+                f"These runs lack their test, and are left out: {listed(f'({run})' for run in untested)}. "
+                "Their reports name the sites. Repeat the command that trained them to make the test up."
+            )
+        if unscored := [f"({run})" for run in left_out if run not in untested]:
             self.warnings.append(
                 f"These runs have no scores of single cases, and are left out: {listed(unscored)}. "
                 "A training program must return `fedward.per_case` or `fedward.classification` from its test."

@@ -15,8 +15,8 @@ from fedward_cli.jobs.findings import in_brief
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
-from fedward_cli.records import WARNINGS, DataWarning, Mean, Warnings, read_result, write_record
-from fedward_cli.report.paired.scores import Trained
+from fedward_cli.records import WARNINGS, DataWarning, Mean, Problem, Warnings, read_result, write_record
+from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 
@@ -96,6 +96,26 @@ def empty_masks(*names):
     return [DataWarning(code="LabelMapEmpty", sites=(name,), message="empty", remedy="Draw.") for name in names]
 
 
+def classifier(folder, *overrides):
+    sites = [f"{name}={site(folder / name, grade='ab' * 10)}" for name in ("north", "south")]
+    return configure_job(Request(None, sites, targets=["grade"], overrides=overrides).job(), print)
+
+
+def test_making_up_a_test_keeps_the_warnings_about_the_data_that_have_trained_the_model(tmp_path):
+    write_record(tmp_path / WARNINGS, Warnings(warnings=empty_masks("north", "south")))
+    repaired = classifier(tmp_path)
+    review_findings(tmp_path, repaired, repaired.plan(), repaired.site_data, print, only={"south"})
+    stored = Warnings.model_validate_json((tmp_path / WARNINGS).read_text())
+    assert [each.sites for each in stored.warnings if each.code == "LabelMapEmpty"] == [("north",)]
+    assert list(stored.classes) == ["south"]
+
+
+@pytest.mark.parametrize(("rounds", "effort", "warns"), [(2, "quick", True), (3, "quick", False), (2, "full", False)])
+def test_a_warning_says_when_few_rounds_change_a_classifiers_method(tmp_path, rounds, effort, warns):
+    job = classifier(tmp_path, f"rounds.count={rounds}", f"model.auto.effort={effort}")
+    assert any("is fine-tuned" in each for each in job.cautions()) == warns
+
+
 def trained(folder, *names):
     """Return a run with a poor model, empty masks at each site, and mirrored masks at the last."""
     sites = runs.site_results(names[:1], 6, metrics=POOR)
@@ -127,3 +147,10 @@ def test_a_variant_that_learnt_nothing_is_not_hidden_behind_a_milder_warning(tmp
     lines = list(warnings_of_runs([trained(tmp_path / "federated", "north"), failed]))
 
     assert lines[-1].endswith("Found in fedprox. [LabelNotLearnt]")
+
+
+def test_a_comparison_does_not_blame_the_program_for_a_missing_test(tmp_path):
+    missing = Problem(reason="NotEvaluated", detail="the test leaves out east: no result arrived before the job ended")
+    result = runs.result(problems=(missing,))
+    (warning,) = PairedScores([Trained("federated", runs.write(tmp_path, result), result)], "federated").warnings
+    assert warning.endswith("to make the test up.")
