@@ -14,6 +14,7 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import seed_of
 
 _FEWEST_PATIENTS = 4
+_FEWEST_OF_A_CLASS = 2
 _GROUPS_LEFT_OUT = 4
 """A sample leaves out at least this many times `minCases` patients, because not each of them has every score."""
 
@@ -33,21 +34,23 @@ def sampled_patients(
 ) -> set[str]:
     """Draw a site's sample by a seeded hash, so that every round and every restart gets the same patients.
 
+    The sample doubles until it has enough patients of each class, and leaves out no small group of one. Otherwise the
+    rare classes would have no part in choosing the model. A class that the whole site has too few of is ignored.
+
     Args:
-        classes: the distinct classes of each validation patient; none in a task without classes. A class stays out
-            of the sample altogether if fewer than `min_cases` of its patients would be inside it, or outside.
+        classes: the distinct classes of each validation patient; none in a task without classes.
         fraction: the share of the patients to draw.
         seed: the seed of the job's split.
         min_cases: the `minCases` of the hospital's policy.
     """
     ranked = sorted(classes, key=lambda patient: (seed_of(seed, "validation sample", patient), patient))
-    sample = set(ranked[: sample_size(len(ranked), fraction, min_cases)])
-    if len(sample) == len(ranked):
-        return sample
+    fewest = max(min_cases, _FEWEST_OF_A_CLASS)
     totals = Counter(each for own in classes.values() for each in own)
-    while True:
-        inside = Counter(each for patient in sample for each in classes[patient])
-        rare = {each for each, count in inside.items() if is_small_group(count, min_cases, others=totals[each] - count)}
-        if not rare:
-            return sample
-        sample = {patient for patient in sample if rare.isdisjoint(classes[patient])}
+    scored = [each for each, total in totals.items() if total >= fewest]
+    while (size := sample_size(len(ranked), fraction, min_cases)) < len(ranked):
+        inside = Counter(each for patient in ranked[:size] for each in classes[patient])
+        outside = totals - inside
+        if all(inside[each] >= fewest and not is_small_group(outside[each], min_cases) for each in scored):
+            break
+        fraction *= 2
+    return set(ranked[:size])

@@ -5,6 +5,10 @@ import pytest
 from fedward_protocol.datasets.validation_sample import sampled_patients
 
 
+def diagnosed(count, ill):
+    return {f"p{number}": {number < ill} for number in range(count)}
+
+
 def patients(count):
     return {f"p{number}": () for number in range(count)}
 
@@ -23,16 +27,19 @@ def test_the_sample_depends_on_the_seed_and_not_on_the_order_of_the_files():
     assert sampled_patients(backwards, 0.1, 0) == drawn != sampled_patients(backwards, 0.1, 1)
 
 
-def test_jobs_with_other_fractions_do_not_differ_by_a_few_patients():
-    samples = [sampled_patients(patients(53), percent / 100, 0, 5) for percent in range(1, 101, 2)]
-    assert min({len(one ^ other) for one in samples for other in samples} - {0}) == 5
+@pytest.mark.parametrize("ill", [0, 7, 20])
+def test_jobs_with_other_fractions_do_not_differ_by_a_few_patients(ill):
+    samples = [sampled_patients(diagnosed(103, ill), percent / 100, 0, 5) for percent in range(1, 101, 2)]
+    assert not {len(one ^ other) for one in samples for other in samples} & {1, 2, 3, 4}
 
 
-def test_no_class_has_a_few_patients_inside_the_sample_or_outside():
-    classes = {f"p{number}": {number < 12, "rare" if 10 <= number < 17 else "usual"} for number in range(100)}
-    counts = set()
-    for seed in range(30):
-        sample = sampled_patients(classes, 0.5, seed, 5)
-        assert not any("rare" in classes[each] for each in sample)
-        counts.add(sum(True in classes[each] for each in sample))
-    assert counts == {0, 5, 6, 7}
+@pytest.mark.parametrize(("count", "ill", "smallest"), [(30, 15, 10), (200, 12, 40), (400, 40, 40)])
+def test_each_class_is_in_the_sample_and_has_no_small_rest(count, ill, smallest):
+    classes = diagnosed(count, ill)
+    samples = [sampled_patients(classes, 0.1, seed, 5) for seed in range(30)]
+    assert {sum(True in classes[each] for each in sample) for sample in samples} <= {*range(5, ill - 4), ill}
+    assert min(map(len, samples)) == smallest
+
+
+def test_a_class_that_is_too_rare_for_any_score_does_not_enlarge_the_sample():
+    assert len(sampled_patients(diagnosed(200, 3), 0.1, 0, 5)) == 20
