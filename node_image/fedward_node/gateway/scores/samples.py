@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
+from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -101,12 +102,18 @@ class Remainders:
         write_file(record, json.dumps([asdict(each) for each in (*released, coverage)]))
 
 
-def _subtractable(coverage: Coverage, released: list[Coverage]) -> list[Coverage]:
-    of_same_model = [each for each in released if each.model == coverage.model]
-    if any(each.patients == coverage.patients for each in of_same_model):
-        # The sample is the whole site. Other models' counts differ only because a false alarm gives a patient a Dice.
-        return of_same_model
-    return [*of_same_model, *(each for each in released if each.is_sample != coverage.is_sample)]
+def _subtractable(coverage: Coverage, released: list[Coverage]) -> Iterator[Coverage]:
+    """Yield the released validations whose numbers of patients show how many a subtraction would leave.
+
+    Another digest may belong to nearly the same model. But a false alarm gives a healthy patient a Dice, so the numbers
+    vary between models. Those of another model's sample therefore count only if the model's own sample is unknown.
+    """
+    sampled_models = {each.model for each in (*released, coverage) if each.is_sample}
+    for other in released:
+        of_all = other if coverage.is_sample else coverage
+        stands_in = other.is_sample != coverage.is_sample and of_all.model not in sampled_models
+        if other.model == coverage.model or stands_in:
+            yield other
 
 
 def _remove_scores(leaving: Report) -> None:

@@ -87,9 +87,16 @@ async def test_a_trainer_cannot_pass_off_a_sample_as_all_patients(study):
     assert await leaving(study, scores(20), sample=True, claimed=False) is None
 
 
-async def test_false_alarms_of_earlier_models_do_not_silence_a_site_that_scores_everybody(study):
-    await leaving(study, scores(40), sample=True, model=b"b")
-    await leaving(study, scores(38), sample=True)
+async def test_a_sample_is_checked_against_each_model_that_was_validated_on_all(study):
+    await leaving(study, scores(22), sample=False, model=b"b")
+    await leaving(study, scores(40), sample=False)
+    assert await leaving(study, scores(20), sample=True) == set()
+
+
+@pytest.mark.parametrize(("earlier", "sampled"), [(40, 38), (35, 20)])
+async def test_false_alarms_of_earlier_models_do_not_silence_a_site(study, earlier, sampled):
+    await leaving(study, scores(earlier), sample=True, model=b"b")
+    await leaving(study, scores(sampled), sample=True)
     assert await leaving(study, scores(38), sample=False) == ALL
 
 
