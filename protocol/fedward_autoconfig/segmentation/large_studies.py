@@ -25,6 +25,11 @@ _SCORING_SHARE = 0.25
 """The comparison of the rounds and the label check together should cost at most this share of the training."""
 _VALIDATION_PART = 0.7
 """The part of that cost that the comparison of the rounds may take."""
+_FAST_GPU = 10
+"""How many times faster a current GPU is assumed to train than the slow one for which the work is estimated.
+
+Scoring hardly gains from it, because a CPU reads and resamples the scans, and measures distances between surfaces.
+"""
 _FEWEST_COMPARED = 3
 _USUALLY_COMPARED = 5
 _FEWEST_VALIDATED = 20
@@ -63,16 +68,19 @@ class LargeStudy:
         return min(max(self._size, needed), self._size**2, _MOST_GROWTH)
 
     def choose_scoring(self, rounds: int, round_work: float) -> None:
-        """Choose the samples, and how often the sample is validated. `round_work` is the cost of a round's training."""
+        """Choose the samples, and how often the sites validate. `round_work` is the cost of a round's training."""
         if self._size <= 1:
             return
         draft = self._draft
         allowed = _SCORING_SHARE * rounds * round_work
+        if not draft.is_quick:
+            allowed /= _FAST_GPU
         affordable = _VALIDATION_PART * allowed / self._case_work
         every = draft.get("evaluation.every")
         compared = max(1, math.ceil(rounds / every)) if every else _USUALLY_COMPARED
         validated = self._samples.choose_validation(affordable / compared, self._fewest_validated())
-        if (draft.get("evaluation.sampleFraction") or 1) < 1:
+        has_sample = (draft.get("evaluation.sampleFraction") or 1) < 1
+        if has_sample or not draft.is_quick:
             compared = max(_FEWEST_COMPARED, int(affordable / validated))
             reason = f"as often as scoring stays a small part of the work, and about {_FEWEST_COMPARED} times or more"
             every = draft.choose("evaluation.every", max(1, math.ceil(rounds / compared)), reason)

@@ -37,6 +37,15 @@ def test_scoring_takes_at_most_a_quarter_of_a_quick_training(sites, step_s, case
     assert plan.validations * validated * case_s + checked * check_s <= steps(plan, sites) * step_s / 4
 
 
+@pytest.mark.parametrize(("sites", "case_s"), [(BRAINS, 2.6), (bodies(), 35)])
+def test_validation_takes_at_most_a_quarter_of_a_full_training_on_a_fast_gpu(sites, case_s):
+    assumed_step_s = 0.25
+    plan = plan_for(*sites, effort="full")
+    validated = sum(sample_size(round(0.2 * each.cases), plan.evaluation.sample_fraction or 1) for each in sites)
+    assert plan.validations >= 3
+    assert plan.validations * validated * case_s <= steps(plan, sites) * assumed_step_s / 4
+
+
 def test_steps_grow_with_the_cases_and_without_a_jump():
     usual, barely, large = (steps(plan_for(*bodies(n, 3), effort="quick"), bodies(n, 3)) for n in (75, 76, 300))
     assert barely == pytest.approx(usual, rel=0.15)
