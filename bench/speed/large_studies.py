@@ -128,8 +128,9 @@ def _measure(study: Study, sizes: list[int], folder: Path) -> Iterator[tuple[str
         usage.between(later[0].opened_at, later[-1].closed_at) - scoring,
         "CPU s",
     )
-    yield "their scoring and label check", scoring, "CPU s"
-    yield "last scores and report", usage.between(later[-1].closed_at, time.time()), "CPU s"
+    yield "their scoring", scoring, "CPU s"
+    # In so short a job, the main label check follows the last round.
+    yield "label check, last scores and report", usage.between(later[-1].closed_at, time.time()), "CPU s"
     yield "whole job", usage.between(0, time.time()), "CPU s"
     yield "peak memory of all processes", usage.peak_nbytes / 1e9, "GB"
     yield "sampled share of a large site", plan.evaluation.sample_fraction or 1, ""
