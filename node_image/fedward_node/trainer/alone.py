@@ -123,7 +123,7 @@ async def train_and_select(
     progress = _Progress(**json.loads(record.read_text())) if record.exists() else _Progress(plan.rounds.count)
     train_s = 0.0
     while (done := progress.trained) < progress.last_round:
-        evaluates = done % plan.evaluation.every == 0
+        evaluates = plan.validates(done)
         result = await run(Task(done + 1, model(done), model(done + 1), evaluates))
         train_s += result.train_s
         if evaluates:
