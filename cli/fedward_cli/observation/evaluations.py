@@ -95,6 +95,11 @@ def departures(history: History) -> Iterator[str]:
             "rounds by the other sites, or is the last one, without a chosen threshold",
             "evaluation.noise avoids this",
         )
+    if only_samples := sorted((history.withheld & history.validation_of_best().keys()) - set(sites)):
+        yield (
+            f"a case went missing at {_listed(only_samples)}, so the scores of the validation sample end early; "
+            "the model was chosen among the later rounds by the other sites, or is the last one"
+        )
     if sites := sorted({site for (site, _), test in history.tests.items() if WITHHELD in test.metrics}):
         yield f"the repeated test of {_listed(sites)} stays at the site, {cause}"
 

@@ -121,6 +121,7 @@ class History:
         status: The latest status.
         tests: The sites' evaluations on their test patients, by site and the model's digest.
         validations: Likewise those of the delivered model on all validation patients, if `records` are of samples.
+        withheld: The sites that withheld the scores of some round, because their patients had changed.
     """
 
     def __init__(self, out: Path) -> None:
@@ -137,6 +138,7 @@ class History:
         self.status = pb.JobStatus()
         self.tests: dict[tuple[str, bytes], pb.Evaluation] = {}
         self.validations: dict[tuple[str, bytes], pb.Evaluation] = {}
+        self.withheld: set[str] = set()
         # Too large for the files, and not needed there: the aggregator repeats them to each new observer.
         self._summaries: dict[int, dict[str, bytes]] = {}
 
@@ -163,6 +165,8 @@ class History:
             case "site_round":
                 part = observation.site_round
                 self._pending[part.round, part.site, part.evaluated_round] = part
+                if WITHHELD in part.report.metrics:
+                    self.withheld.add(part.site)
                 if content := part.report.summaries.SerializeToString():
                     self._summaries.setdefault(part.evaluated_round, {})[part.site] = content
             case "site_test":

@@ -208,6 +208,8 @@ def _note_on_score(seen: Observed) -> str:
     evaluation = evaluation_of(seen.spec)
     if warning := direction_warning(evaluation, seen.spec.data.regions) or assumed_direction(seen.spec):
         return f"; warning: {warning}"
+    if metrics and seen.progress and seen.progress.is_sample:
+        return "; the scores are of samples of the validation patients"
     metric = evaluation.metric
     mean = name_of_mean(metric)
     return "; the score is a mean of the sites' AUCs, not the pooled AUC" if mean != metric and mean in metrics else ""

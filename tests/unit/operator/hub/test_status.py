@@ -143,6 +143,14 @@ def test_a_score_that_is_a_mean_of_aucs_is_explained():
         assert ("not the pooled AUC" in str(status["conditions"])) == bool(marker)
 
 
+@pytest.mark.parametrize("is_sample", [True, False])
+def test_a_score_of_samples_is_explained(is_sample):
+    measured = {"progress": progress("Evaluating", 3, metrics={"dice": 0.7})}
+    measured["progress"].is_sample = is_sample
+    status = SimulatedJob().started().after(10, **RUNNING | measured).status
+    assert ("of samples" in str(status["conditions"])) == is_sample
+
+
 def test_a_job_that_ended_early_shows_its_last_round_and_the_reason():
     early = "training ended after round 3 of 5: dice did not improve in the last 2 evaluations"
     observed = {"progress": progress("Evaluating", 3, ended_early=early)}
