@@ -60,6 +60,7 @@ class PodView:
         lost_with_node: whether its Job counts the pod as failed only because its node restarted or did not admit it.
         gone_by: when the grace period of its deletion ends.
         has_mounted: whether its status shows that its volumes were mounted.
+        running_since: when the first running container of an inspection started.
     """
 
     name: str
@@ -79,6 +80,7 @@ class PodView:
     node: str = ""
     labels: Mapping[str, str] = field(default_factory=dict, compare=False)
     has_mounted: bool = False
+    running_since: str | None = None
 
     @property
     def ended(self) -> bool:

@@ -60,7 +60,9 @@ async def add_controllers(
     writer = StatusWriter(client, kinds.SITE_JOB, caches.site_jobs, site_jobs.is_busy)
     reconciler = SiteJobReconciler(client, caches, key, settings, now, writer, audit.record_erasure)
     writer = StatusWriter(client, kinds.SITE_POLICY, caches.policies, policies.is_busy)
-    policy_reconciler = PolicyReconciler(client, caches, settings, lambda: membership.condition, now, writer)
+    policy_reconciler = PolicyReconciler(
+        client, caches, settings, lambda: membership.condition, now, writer, audit.record_erased_checks
+    )
     mirror = Mirror(hub, client, caches, settings)
     selector = {"labelSelector": f"{naming.LABEL_SIDE}=hub"}
     hub_jobs = Informer(

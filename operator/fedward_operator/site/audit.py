@@ -26,7 +26,7 @@ from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore, note_log_begun
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol import rpc
-from fedward_protocol.datasets.erasure import Cause
+from fedward_protocol.datasets.erasure import Cause, erased_record
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Plan, Study
@@ -165,6 +165,10 @@ class AuditTrail:
     def record_erasure(self, job: SiteJobView, cause: Cause, claim_uid: str) -> None:
         """Queue that the volume of a job's trainer was deleted."""
         self._add(_event("erased", _about(job) | {"cause": cause, "volume": True}, claim_uid))
+
+    def record_erased_checks(self, dataset: str, cause: Cause, claim_uid: str) -> None:
+        """Queue that the volume with a dataset's record of checked cases was deleted."""
+        self._add(_event("erased", erased_record(dataset, cause), claim_uid))
 
     def record_policies(self, policies: Iterable[PolicyView], accepted: Iterable[str]) -> None:
         """Queue an audit event with the site's policies and the names of the NetworkPolicies that it has `accepted`.

@@ -29,6 +29,7 @@ from fedward_operator.site.record_claims import ClaimDecision, claim_name, decid
 from fedward_operator.site.sharing import hold_statistics, shared_of, within_terms
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_operator.waiting import PATIENCE, Cause, cause_of
+from fedward_protocol.datasets import erasure
 from fedward_protocol.datasets.inspection import Inspection, Report, show_counts
 
 _log = logging.getLogger(__name__)
@@ -155,10 +156,10 @@ def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: Observed
         return _Step(before, is_over=not job.deleting)  # the status shows that it was given up
     if must_wait:
         return _Step(_in_progress(before, reasons.WAITING), is_over=not job.deleting)
-    return _watch(before, job, seen)
+    return _watch(before, job, seen, has_record=claim_name(dataset) in job.claims)
 
 
-def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _Step:
+def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets, *, has_record: bool) -> _Step:
     if job.suspended:
         return _Step(_in_progress(before, reasons.WAITING))
     pods = seen.pods.get(job.uid, ())
@@ -167,6 +168,11 @@ def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _S
     problem = diagnose(pods, seen.not_created.get(job.uid))
     if problem is None and any(pod.phase in ("Running", "Succeeded") for pod in pods):
         return _Step(_in_progress(before, reasons.INSPECTING))
+    # A Job that has waited in a queue may be old, and get its first pod in a moment.
+    is_stuck = any(pod.phase == "Pending" for pod in pods) if pods else job.uid in seen.not_created
+    if has_record and is_stuck:
+        # The record's claim may be the cause, which is no fault of the dataset. An inspection without it follows.
+        return _Step(_in_progress(before, reasons.WAITING))
     since = read_time(max([job.created, *(pod.created for pod in pods)])) or seen.now
     left_s = (since + PATIENCE - seen.now).total_seconds()
     if problem is None:
@@ -178,8 +184,6 @@ def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _S
     if left_s > 0 and cause_of(message) not in (None, Cause.CLAIM, Cause.MOUNT):
         return _Step(_in_progress(before, reasons.WAITING, message), again_s=left_s)
     left_s = (since + _START_WITHIN - seen.now).total_seconds()
-    # A Job that has waited in a queue may be old, and get its first pod in a moment.
-    is_stuck = any(pod.phase == "Pending" for pod in pods) if pods else job.uid in seen.not_created
     if is_stuck and left_s <= 0:
         return _Step(_failed(before, problem, show_time(since + _START_WITHIN)))
     waiting = before.model_copy(update={"reason": problem.reason, "message": message})
@@ -350,7 +354,9 @@ class PolicyReconciler:
         connection: Callable[[], ConditionState],
         now: Callable[[], datetime],
         writer: StatusWriter,
+        record_erasure: Callable[[str, erasure.Cause, str], None] = lambda *_: None,
     ) -> None:
+        self._record_erasure = record_erasure
         self._client, self._caches, self._settings, self._now = client, caches, settings, now
         self._connection, self._writer = connection, writer
         self._guard = IsolationGuard(client, caches, settings)
@@ -432,6 +438,9 @@ class PolicyReconciler:
         except ApiError as error:
             if not error.is_final:
                 raise
+            if has_record:
+                await self._do_without(claim_name(decision.start))
+                return decision.results, RETRY_REFUSED_S
             _log.warning("an inspection was refused", extra={"dataset": decision.start.name, "error": str(error)})
             failed = refused_result(decision.start, error.message, seen)
             return tuple(failed if each.name == failed.name else each for each in decision.results), decision.again_s
@@ -445,7 +454,7 @@ class PolicyReconciler:
         namespace = self._settings.namespace
         names = {basis_of(each, seen.inspect, seen.min_cases): each.name for each in spec.datasets}
         jobs = {names[job.basis]: job for job in seen.jobs if not (job.ended or job.deleting or job in deleted)}
-        decision = decide_claims(spec, cache.values(), jobs, seen.pods, seen.now)
+        decision = decide_claims(spec, cache.values(), jobs, seen.pods, seen.not_created, seen.now)
         for dataset, job in decision.create:
             try:
                 manifest = resources.record_claim(policy, spec, dataset, self._settings)
@@ -454,14 +463,19 @@ class PolicyReconciler:
             except ApiError as error:
                 _log.warning("an inspection cannot keep its work", extra={"dataset": dataset.name, "error": str(error)})
         for claim in decision.give_up:
-            _log.warning("an inspection does not start with its claim, and does without", extra={"claim": claim.name})
-            changes = {"metadata": {"annotations": {naming.FAILED_AT: show_time(seen.now)}}}
-            cache.put(await self._client.patch(kinds.CLAIM, namespace, claim.name, changes))
-        for claim in decision.delete:
+            await self._do_without(claim.name)
+        for claim, cause in decision.delete:
             await self._client.delete(kinds.CLAIM, namespace, claim.name, claim.uid)
+            self._record_erasure(claim.dataset, cause, claim.uid)
         for job in decision.restart:
             await self._client.delete(kinds.JOB, job.namespace, job.name, job.uid)
         return decision
+
+    async def _do_without(self, claim: str) -> None:
+        """Mark a record's claim, so that the next inspection does not mount it."""
+        _log.warning("an inspection does not start with its claim, and does without", extra={"claim": claim})
+        changes = {"metadata": {"annotations": {naming.FAILED_AT: show_time(self._now())}}}
+        self._caches.record_claims.put(await self._client.patch(kinds.CLAIM, self._settings.namespace, claim, changes))
 
     def _observe(self, policy: PolicyView, spec: SitePolicySpec) -> ObservedDatasets:
         caches = self._caches

@@ -91,6 +91,7 @@ class RecordClaimView:
 
     name: str
     uid: str
+    dataset: str
     created: datetime | None
     failed_at: datetime | None
     deleting: bool
@@ -101,6 +102,7 @@ def view_record_claim(item: Manifest) -> RecordClaimView:
     return RecordClaimView(
         name=metadata["name"],
         uid=metadata["uid"],
+        dataset=(metadata.get("labels") or {}).get(naming.LABEL_DATASET, ""),
         created=read_time(metadata.get("creationTimestamp")),
         failed_at=read_time((metadata.get("annotations") or {}).get(naming.FAILED_AT)),
         deleting="deletionTimestamp" in metadata,
@@ -170,4 +172,6 @@ def view_inspection_pod(item: Manifest) -> PodView:
     # An inspection that an operator of 0.3 started may be an init container, during which a pod is still pending.
     has_started = any("running" in state or "terminated" in state for state in states)
     phase = "Running" if pod.phase == "Pending" and has_started else pod.phase
-    return replace(pod, owner=pod.controller, phase=phase, report="".join(messages) if is_whole else "")
+    starts = filter(None, ((state.get("running") or {}).get("startedAt") for state in states))
+    report = "".join(messages) if is_whole else ""
+    return replace(pod, owner=pod.controller, phase=phase, report=report, running_since=min(starts, default=None))

@@ -11,6 +11,8 @@ from enum import StrEnum
 from functools import partial
 from pathlib import Path
 
+from pydantic import JsonValue
+
 from fedward_protocol.datasets.cohort import Cohort, pseudonym
 from fedward_protocol.kept_models import LABELS, LABELS_PAGE
 from fedward_protocol.spreadsheets import copied_csv
@@ -28,6 +30,12 @@ class Cause(StrEnum):
     DECLINE = "decline"
     LAST_DAY = "last day"
     RETENTION = "retention"
+    POLICY = "change of policy"
+
+
+def erased_record(dataset: str, cause: Cause) -> dict[str, JsonValue]:
+    """Return the facts of the audit event "erased" for a data set's record of checked cases, which no job owns."""
+    return {"dataset": dataset, "cause": cause, "checked_cases": True}
 
 
 class Content(StrEnum):

@@ -191,12 +191,12 @@ def test_one_condition_summarises_all_datasets(results, holds, reason, message):
     assert condition.message.startswith(message)
 
 
-async def reconcile(name, api, caches):
+async def reconcile(name, api, caches, **options):
     """Reconcile twice: the first time, the status may be delayed."""
     clock = iter(range(0, 10**6, 100)).__next__
     writer = StatusWriter(api, SITE_POLICY, caches.policies, lambda: False, clock)
     connection = ConditionState("Connected", True, "Connected")
-    reconciler = PolicyReconciler(api, caches, SETTINGS, lambda: connection, lambda: NOW, writer)
+    reconciler = PolicyReconciler(api, caches, SETTINGS, lambda: connection, lambda: NOW, writer, **options)
     for _ in range(2):
         await reconciler.reconcile(name)
 
