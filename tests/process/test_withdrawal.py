@@ -143,7 +143,8 @@ def test_one_command_lists_and_erases_a_patient_and_keeps_the_others(run, tmp_pa
     assert (files_naming(folder.out, ERASED), fingerprints(folder, ERASED)) == ([], set())
     assert table.read_bytes().splitlines() == others
     assert "held:" not in fedward(*ask, ERASED)
-    assert facts(folder, "erased")[-1]["cause"] == "request"
+    *_, of_job, of_record = facts(folder, "erased")
+    assert (of_job["cause"], of_record["cause"], of_record["checked_cases"]) == ("request", "request", True)
     fedward("audit", "verify", folder.out)
     store = folder.gateway("north") / "models"
     for receipt in list_models(store).models:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Collection, Iterator, Sequence
 from functools import cache, partial
 from pathlib import Path
@@ -16,7 +17,7 @@ from fedward_node.gateway.audit_log.audit import AuditLog
 from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_node.gateway.storage.erasure import Holdings, StoredJob
 from fedward_node.trainer.erasure import copies_at_rest
-from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection
+from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection, erased_record
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.files import write_file
 
@@ -70,6 +71,16 @@ class SiteFiles:
         if copies:
             with AuditLog(self._folder.audit(self._site), {"site": self._site}) as log:
                 StoredJob(self._plan.job, self._plan.data.dataset).erase(copies, cause, log.append)
+
+    def erase_record(self, record: Path) -> None:
+        """Delete the folder of a record of checked cases, and then note that in the site's audit log.
+
+        Raises:
+            RefusedError: AUDIT_FAILED.
+        """
+        with AuditLog(self._folder.audit(self._site), {"site": self._site}) as log:
+            shutil.rmtree(record)
+            log.append("erased", erased_record(self._plan.data.dataset, Cause.REQUEST))
 
     def _beyond_the_trainer(self, selection: Selection) -> Iterator[Copy]:
         folder, site = self._folder, self._site

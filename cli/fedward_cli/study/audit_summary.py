@@ -196,7 +196,10 @@ def write_summary(log: Path, verdict: Verification, out: Path) -> Summary:
 
 
 def describe_site_event(event: str, facts: Facts) -> str | None:
-    """Describe an audit record of `fedward audit archive` or `fedward audit settle`; None for any other record."""
+    """Describe an audit record of an archive, a settlement, or an erasure outside any job; None for any other."""
+    if event == "erased" and facts.get("checked_cases"):
+        who = f" by {facts['by']}" if facts.get("by") else ""
+        return f"The thumbnails and measurements of {facts['dataset']} were erased{who}. Cause: {facts['cause']}."
     if event == "genesis" and (follows := facts.get("follows")):
         state = f"NOT intact after them: {follows['broken']}" if follows["broken"] else "intact"
         parts = [f"{facts['by']} archived the log and began a new chain: {facts['reason']}"]

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from fedward_cli.privacy.account import Account
 from fedward_cli.study import budgets
 from fedward_cli.study.subject import Subject
+from fedward_operator.site.record_claims import allows_claims
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.kept_models import DEFAULT_KEEP
@@ -222,7 +223,10 @@ def _kept_here(subject: Subject, account: Account) -> Iterator[str]:
         yield f"{_RESULTS} are erased {days} day{'s' * (days > 1)} after the job last ran."
     else:
         yield f"{_RESULTS} have NO TIME LIMIT; your policy can set one (retentionDays)."
+    holders = "Staff who open the data with Fedward"
+    holders += ", and the daily check of large data sets," if allows_claims(policy) else ""
+    yield f"{holders} keep unnamed thumbnails beyond the job."
     if models := DEFAULT_KEEP if policy.keep_models is None else policy.keep_models:
         yield f"Your hospital keeps each team's {models} latest trained model{'s' * (models > 1)}."
     yield "The log of what was sent, and a list of who took part under pseudonyms, stay for good."
-    yield "Erasing needs Fedward 0.5 or later at your hospital."
+    yield "Erasing needs Fedward 0.5 or later (thumbnails: 0.8)."

@@ -5,7 +5,6 @@ The patient's name is not sent to the cluster.
 
 from __future__ import annotations
 
-import shutil
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
@@ -38,6 +37,10 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.stripped_copies import original_digest
 
 _CAVEAT = "Spell the name exactly as in the data set. Jobs without a cohort may have used the patient too."
+_CACHES = (
+    "Everybody who has opened the data set with fedward may have thumbnails in ~/.cache/fedward/checked. To erase "
+    "those, each runs `fedward data check` after the opt-out, or deletes that folder."
+)
 _AFTER_ERASURE = (
     "The list of jobs above stays, under a pseudonym. Trained models and the data set itself are not changed.",
     f"List the patient in the data set's {OPT_OUT_FILE}, or the next job uses them again.",
@@ -91,7 +94,7 @@ class Answer:
             lines += _AFTER_ERASURE if self.is_known or self.has_copies else ["Nothing was erased."]
         elif self.has_copies:
             lines.append("To erase these copies, add --erase.")
-        return [*lines, _CAVEAT]
+        return [*lines, _CACHES, _CAVEAT]
 
 
 def search_hospital(name: str, namespace: str | None, *, erase: bool = False, only: Collection[str] = ()) -> Answer:
@@ -144,7 +147,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     # An inspection also reads the patients whom no job has used.
     for dataset in sorted(recorded.intersection(only or recorded)):
         if erase:
-            delete_record(dataset, namespace)
+            _erase_inspections_record(answer, dataset, namespace, user)
         answer.add_record(f"the inspection's volume of the data set {dataset}", is_erased=erase)
     answer.lines += [_before_resuming(state, has_cohort=state not in suspected) for state in idle if state.is_paused]
     departed = {use.record.job.uid for use in uses if use.has_left}
@@ -162,6 +165,14 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
         answer.obstacles += [_undecided(state) for state in without_cohort if state not in suspected]
     answer.obstacles += [f"gateway/models/{each} has a damaged receipt; delete it" for each in found["unreadable"]]
     return answer
+
+
+def _erase_inspections_record(answer: Answer, dataset: str, namespace: str | None, user: str) -> None:
+    delete_record(dataset, namespace)
+    try:
+        gateway.ask(namespace, "erased-record", dataset, f"--by={user}")
+    except ClusterError as error:  # as after a rollback, which must not keep the other records from being deleted
+        answer.obstacles.append(f"the audit log lacks the erasure of the inspection's volume of {dataset}: {error}")
 
 
 def _before_resuming(state: TrainerState, *, has_cohort: bool) -> str:
@@ -220,7 +231,7 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
         for place in places:
             if place.has_patient or place.run is top:
                 place.add_to(answer, top.out, erase=erase)
-    _add_local_records(answer, top, [place for place in places if place.has_patient], erase=erase)
+        _add_local_records(answer, top, [place for place in places if place.has_patient], erase=erase)
     for run in runs:
         own = [place.uses for place in places if place.run is run]
         if any(each["uses"] and not each["stripped"] for each in own):  # a site that keeps no model
@@ -271,17 +282,21 @@ class _Place:
 
 def _add_local_records(answer: Answer, top: Folder, places: Collection[_Place], *, erase: bool) -> None:
     """Add the records of the data sets that have the patient to an answer, and with `erase` delete them."""
-    folders = [(place.home, data_folders_of(place.run).get(place.site)) for place in places]
-    data = [pooled_folders(folder).get(home, folder) for home, folder in folders if folder]
-    if data and (source := source_of_sites(top.out)):  # also if the copies have been deleted
-        data.append(source)
-    for record in local_records(data):
+    source = source_of_sites(top.out)  # also if the copies have been deleted
+    owners: dict[Path, _Place] = {}
+    for place in places:
+        if folder := data_folders_of(place.run).get(place.site):
+            data = [pooled_folders(folder).get(place.home, folder), *filter(None, [source])]
+            owners = dict.fromkeys(local_records(data), place) | owners
+    for record, place in sorted(owners.items()):
         try:
             if erase:
-                shutil.rmtree(record)
+                SiteFiles(place.run, place.site).erase_record(record)
             answer.add_record(record, is_erased=erase)
         except OSError as error:
             answer.obstacles.append(f"{record} may have a thumbnail of their scans ({error.strerror}); delete it")
+        except RefusedError as refused:
+            answer.obstacles.append(f"the erasure of {record} cannot be recorded ({refused.detail}); delete it")
 
 
 def _places(run: Folder, name: str, only: Collection[str]) -> Iterator[_Place]:

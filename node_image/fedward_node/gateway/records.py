@@ -16,7 +16,7 @@ from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.integrity.policies import Policies
 from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_node.gateway.storage.erasure import Holdings, PendingRecords, StoredJob
-from fedward_protocol.datasets.erasure import Cause, Selection
+from fedward_protocol.datasets.erasure import Cause, Selection, erased_record
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
 from fedward_protocol.stripped_copies import digests_of_copies
@@ -135,6 +135,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     copies.add_argument("--job", action="append", default=[], type=_other_job, help="its DATASET/NAMESPACE/NAME/UID")
     copies.add_argument("--dataset", action="append", default=[], help="search only this data set")
     copies.add_argument("--by", default="", help="who asks for the erasure")
+    erased = questions.add_parser("erased-record", help="log that a data set's record of checked cases was deleted")
+    erased.add_argument("dataset")
+    erased.add_argument("--by", required=True, help="who has deleted it")
     spent = questions.add_parser("spent", help="the ε that a data set has spent")
     spent.add_argument("dataset")
     spent.add_argument("same_patients", nargs="*", help="the data sets that share its budgets")
@@ -158,6 +161,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
             other_jobs=chosen.job,
         )
         json.dump(found, sys.stdout)
+    elif chosen.question == "erased-record":
+        facts = erased_record(chosen.dataset, Cause.REQUEST) | {"by": chosen.by}
+        PendingRecords(chosen.state).append("erased", facts)
+        json.dump(facts, sys.stdout)
     elif doubt := Policies(chosen.state).doubt_about({chosen.dataset, *chosen.same_patients}):
         sys.stderr.write(f"{doubt}\n")
         return 1

@@ -126,6 +126,8 @@ class Store:
             self._database = sqlite3.connect(self._path or ":memory:", check_same_thread=False)
             self._database.execute("PRAGMA synchronous = OFF")
             self._database.execute("PRAGMA secure_delete = ON")
+            # An inspection has no writable /tmp, and no erasure would reach what is written there.
+            self._database.execute("PRAGMA temp_store = MEMORY")
             if self._path is None:
                 self._database.execute(f"PRAGMA max_page_count = {_PAGES_IN_MEMORY}")
             self._database.execute(_TABLE)

@@ -128,3 +128,9 @@ def test_a_missing_statement_is_reported_once():
 def test_the_sheet_says_what_the_model_does_only_for_a_built_in_task():
     assert head().data.targets[0].name in review(subject(head())).purpose
     assert "cannot check" in review(subject(head(), image="example.org/own:1")).purpose
+
+
+@pytest.mark.parametrize("has_claims", [True, False])
+def test_the_sheet_says_who_keeps_thumbnails(has_claims):
+    kept = dict(review(subject(plan_for(), policy(stateVolume={"enabled": has_claims}))).for_patients)["Kept here"]
+    assert ("unnamed thumbnails" in kept, "daily check" in kept) == (True, has_claims)

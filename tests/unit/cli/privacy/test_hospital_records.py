@@ -10,11 +10,13 @@ from hack import forks
 from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, resource, site_job
 
 from fedward_cli.cluster.trainer_states import after_decline
+from fedward_cli.study.audit_summary import describe_site_event
 from fedward_node.gateway.audit_log.audit import AuditLog
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.integrity.policies import Policies
 from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity, Model, Script
 
@@ -218,6 +220,10 @@ def test_an_inspections_record_is_erased_also_for_a_patient_whom_no_job_has_used
 
     assert "fedward.io/component=inspection,fedward.io/dataset=brats" in (pod / "deleted").read_text()
     assert "Nothing was erased" not in shown
+    assert "~/.cache/fedward/checked" in shown
+    logged = []
+    PendingRecords(pod / "state").flush(lambda event, facts: logged.append(describe_site_event(event, facts)))
+    assert logged == ["The thumbnails and measurements of brats were erased by ann. Cause: request."]
 
 
 @pytest.mark.heavy
