@@ -35,6 +35,7 @@ from fedward_cli.report.spreadsheets import write_tables
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.tasks import commands_for
+from fedward_imaging.progress import phase
 from fedward_protocol.files import write_file
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
@@ -54,7 +55,8 @@ def write_report(out: Path) -> Path:
     """
     result, records = read_result(out), read_rounds(out)
     path = out / REPORT
-    write_file(path, _page(out, result, records, with_scans=True))
+    with phase("writing the report"):
+        write_file(path, _page(out, result, records, with_scans=True))
     write_tables(out, result, records)
     if (baselines := read_baselines(out)) and baselines.scores:
         write_scores(out / TABLES / "baselines.csv", baselines.scores)

@@ -12,11 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder
-from fedward_imaging.datasets.record.entries import (
-    Record,
-    open_record,
-    record_in_memory,
-)
+from fedward_imaging.datasets.record.entries import Record, open_record, record_in_memory
 from fedward_imaging.datasets.voxels.checks import image_digest_of
 from fedward_imaging.datasets.voxels.recorded_checks import RecordedCase, key_of_case
 from fedward_imaging.io.reading import companions

@@ -17,9 +17,7 @@ from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.excluded_copies import Originals
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
 from fedward_imaging.datasets.near_copies.cases import NearCopies
-from fedward_imaging.datasets.record.entries import (
-    open_record,
-)
+from fedward_imaging.datasets.record.entries import open_record
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.declared import with_fault_as_notice
 from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
@@ -94,6 +92,9 @@ def find_folder(root: Path, selection: Selection) -> Folder:
         with phase("finding the cases"), open_record(root):
             found = _find(root, selection)
     except RefusedError as refused:
+        if refused.reason in (Reason.DATASET_FORMAT_UNKNOWN, Reason.DATASET_EMPTY) and _takes_any_task(selection):
+            with open_record(root) as record:  # the scans may have been deleted, and their thumbnails must follow
+                record.keep_only(())
         # The reason stays, so that a program can still use a folder that only it can read.
         check_file_names(root, refused.reason)
         if refused.reason is Reason.DATASET_FORMAT_UNKNOWN and (misnamed := misnamed_description(root)):
@@ -103,9 +104,13 @@ def find_folder(root: Path, selection: Selection) -> Folder:
     return found
 
 
+def _takes_any_task(selection: Selection) -> bool:
+    return selection.task is None and not selection.targets
+
+
 def _find(root: Path, selection: Selection) -> Folder:
     layout = selection.data.format
-    if selection.task is None and not selection.targets:
+    if _takes_any_task(selection):
         return find_any(root, layout)
     return find_labelled(root, selection.targets, layout, selection.task)
 

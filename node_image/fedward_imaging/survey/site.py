@@ -24,9 +24,7 @@ from fedward_imaging.datasets.inspection import count_files
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.near_copies.cases import NearCopies
 from fedward_imaging.datasets.opening import open_dataset, recorded_reader
-from fedward_imaging.datasets.record.entries import (
-    open_record,
-)
+from fedward_imaging.datasets.record.entries import open_record
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.patients import has_declared_patient

@@ -13,9 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import Volume
-from fedward_imaging.datasets.record.entries import (
-    current_record,
-)
+from fedward_imaging.datasets.record.entries import current_record
 from fedward_imaging.datasets.voxels.census import Census, take_census
 from fedward_imaging.datasets.voxels.shades import GREY, colours_of, distinct_values, is_in_colour, is_lossy, numbers_of
 from fedward_imaging.datasets.voxels.strays import foreign_shades

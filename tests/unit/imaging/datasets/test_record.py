@@ -24,6 +24,7 @@ from fedward_imaging.survey import survey
 from fedward_node.trainer.launch import program_environment
 from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
 
 CASES = 6
 
@@ -213,6 +214,20 @@ def test_a_patient_who_leaves_is_erased_from_the_record_with_their_copies(pictur
     assert len(gone) == files
     stored = b"".join(path.read_bytes() for path in record_folder(pictures).iterdir())
     assert not any(subject in stored for subject in gone)
+
+
+@pytest.mark.parametrize("kind", ["pictures", "masks"])
+def test_deleting_all_scans_empties_the_record_but_a_misspelt_target_does_not(kind, request):
+    root = request.getfixturevalue(kind)
+    check(root)
+    with pytest.raises(RefusedError):
+        check(root, targets={"misspelt": ()})
+    assert not check(root)[1]
+    for path in list(root.rglob("c?.*")):
+        path.unlink()
+    with pytest.raises(RefusedError):
+        check(root)
+    assert entries(root) == []
 
 
 def test_an_opt_out_opens_only_files_of_the_same_size(tmp_path):
