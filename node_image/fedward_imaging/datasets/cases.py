@@ -245,6 +245,7 @@ class Folder:
         origins: if the data set is a pool of other data sets, the origin of each case by its name.
         split_files: the lists and tables whose split is followed.
         split_fault: the arguments of the `RefusedError` that says why the data set's own split cannot be read.
+        patient_tables: the tables beside a standard layout whose patients the split keeps together.
     """
 
     format: str
@@ -278,6 +279,7 @@ class Folder:
     origins: Mapping[str, Origin] = field(default_factory=dict)
     split_files: tuple[Path, ...] = ()
     split_fault: tuple[Reason, str, str] | None = None
+    patient_tables: tuple[Path, ...] = ()
 
     @property
     def skips_slices(self) -> bool:

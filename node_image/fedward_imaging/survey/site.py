@@ -273,7 +273,8 @@ def _with_table_of(folder: Folder, classified: Folder) -> Folder:
     """
     if folder.tables:
         return replace(folder, columns=classified.columns)
-    only = {"patients": "patients, for classification only", "split": "split, for classification only"}
+    followed = {"patients": folder.patient_tables, "split": folder.split_files}
+    only = {use: f"{use}, for classification only" for use, paths in followed.items() if classified.table not in paths}
     columns = {only.get(use, use): names for use, names in classified.columns.items()}
     return replace(folder, tables=classified.tables, columns=columns)
 

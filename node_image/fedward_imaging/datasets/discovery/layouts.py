@@ -167,17 +167,28 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
     the patients' names.
     """
     known = resolve(folder, declared)
+    read = known
     proposals: list[Proposal] = []
     if has_table(files) or description.tables:
         with suppress(RefusedError):  # reported when the classes are read
-            _, proposals = read_beside_masks(known, files, description)
+            read, proposals = read_beside_masks(known, files, description)
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
     folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
+    if Topic.PATIENTS in of_table.sources and _keeps_together(folder, of_table):
+        folder = replace(folder, patient_tables=tuple(table.path for table in read.tables))
     names_everyone = Topic.PATIENTS in of_table.sources and all(case.patient for case in of_table.cases)
     if names_everyone and after == len(known.cases):
         return with_distinct_patients(folder, of_table.sources[Topic.PATIENTS])
     return folder
+
+
+def _keeps_together(folder: Folder, of_table: Folder) -> bool:
+    """Return whether all cases that share a patient in `of_table` also share one in `folder`."""
+    in_table = {case.name: case.patient for case in of_table.cases if case.patient}
+    grouped = zip(folder.cases, group_cases(folder.cases, None), strict=True)
+    pairs = {(in_table[case.name], patient) for case, patient in grouped if case.name in in_table}
+    return len(pairs) == len({named for named, _ in pairs})
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:

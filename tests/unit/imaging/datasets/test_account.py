@@ -1,5 +1,6 @@
 """Every file and column of a folder is accounted for."""
 
+import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet
 
@@ -46,3 +47,33 @@ def test_the_declarations_of_patients_and_split_are_named(tmp_path):
 
     assert groups(account) == {("scans", ""): 6, ("masks", ""): 6, ("declarations", ""): 2}
     assert account.sources == {"patients": "from dataset.json", "split": "from meta.csv"}
+
+
+@pytest.mark.parametrize(
+    ("in_table", "declared", "is_followed"),
+    [("AABBCC", "", True), ("ABCDEF", "", True), ("AABBCC", "XXYYZZ", True), ("AABBCC", "XYZXYZ", False)],
+)
+def test_the_account_says_whether_a_segmentation_keeps_a_tables_patients_together(
+    tmp_path, in_table, declared, is_followed
+):
+    nnunet(tmp_path, patients=dict(zip(NAMES, declared, strict=False)))
+    patients = dict(zip(NAMES, in_table, strict=True))
+    rows = "".join(f"imagesTr/{name}_0000.nii.gz,{patient},{patient == 'A'}\n" for name, patient in patients.items())
+    (tmp_path / "labels.csv").write_text(f"image,patient,ill\n{rows}")
+
+    planned = survey(tmp_path)
+
+    placed = {(patients[case.name], split) for case, split in planned.sides}
+    assert (len(placed) == len(set(in_table))) == is_followed
+    assert (("tables", "") in groups(planned.account)) == is_followed
+    assert ("patients" in survey(tmp_path, any_task=True).account.columns) == is_followed
+
+
+def test_a_split_column_that_a_segmentation_follows_is_not_for_classification_only(tmp_path):
+    rows = "".join(f"imagesTr/{name}_0000.nii.gz,{'train' if n else 'val'},{n % 2}\n" for n, name in enumerate(NAMES))
+    (nnunet(tmp_path) / "labels.csv").write_text(f"image,split,ill\n{rows}")
+
+    found = survey(tmp_path, any_task=True)
+
+    assert [case.name for case, split in found.sides if split == "validation"] == [NAMES[0]]
+    assert "split" in found.account.columns
