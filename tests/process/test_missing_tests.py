@@ -1,11 +1,13 @@
 """A test that the user's deadline has cut off is made up by running the job again."""
 
+import shutil
 import threading
 from pathlib import Path
 
 import pytest
 from tests.process.toy_federation import documents
 
+from fedward_cli.folders.run import Folder
 from fedward_cli.local.run import run_local
 from fedward_cli.records import read_result
 
@@ -45,3 +47,21 @@ def test_a_missing_test_is_made_up_without_the_other_sites_and_with_the_same_mod
     assert not {"NotEvaluated", "ResultOutdated"} & {each.reason for each in whole.problems}
     assert (out / "logs/trainer-north.log").read_bytes() == log_of_north
     assert run_local(job, out) == whole
+
+
+def test_an_undelivered_test_is_outdated_if_the_data_have_changed_since(tmp_path):
+    job = documents(tmp_path, SETTINGS, PROGRAM)
+    out, copy = tmp_path / "out", tmp_path / "copy"
+    (tmp_path / "east/hang").touch()
+    run_local(job, out)
+    (tmp_path / "east/hang").unlink()
+    # The test is computed in a copy of the run, and only the trainer's state is taken over.
+    shutil.copytree(out, copy)
+    run_local(job, copy)
+    shutil.copytree(Folder(copy).trainer("east"), Folder(out).trainer("east"), dirs_exist_ok=True)
+    (tmp_path / "east/hang").write_text("a new test would hang")
+
+    resent = run_local(job, out)
+
+    assert external_dice(resent) == {0.625}
+    assert [each.site for each in resent.problems if each.reason == "ResultOutdated"] == ["east"]

@@ -23,6 +23,16 @@ def unused_sites(result: Result, plan: Plan) -> set[str]:
     return set(filter(plan.is_external, plan.sites)) - {score.site for score in result.scores}
 
 
+def has_stored_test(result: Result, folder: Folder, plan: Plan, site: str) -> bool:
+    """Return whether a site has tested the delivered model, so that it will send those scores without testing again."""
+    from fedward_node.trainer.evaluations import Evaluations
+
+    if result.model is None:
+        return False
+    digest = bytes.fromhex(result.model.announced_digest or result.model.digest)
+    return Evaluations(folder.trainer(site), plan).test(digest) is not None
+
+
 async def reopen_tests(folder: Folder, plan: Plan) -> tuple[str, ...] | None:
     """Let the run's next attempt ask for the missing tests, and return their sites; None if its state is gone.
 

@@ -36,7 +36,9 @@ def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -
     for site, root in data.items():
         path = _digest_path(folder, site)
         stored = path.read_text(errors="replace") if path.exists() else ""
-        newer = DataFiles(root, folder.out).changes(_read_at(result), stored)
+        # Making up a test moves the run's end, which must not hide the changes since the digest was stored.
+        since = min(_read_at(result), path.stat().st_mtime) if path.exists() else _read_at(result)
+        newer = DataFiles(root, folder.out).changes(since, stored)
         if not newer:
             continue
         effect = "are" if stored else "may be"

@@ -29,7 +29,7 @@ from fedward_cli.local.continuation import consequences
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.insight import has_synthetic_data, with_insight
-from fedward_cli.local.missing_tests import lacks_tests, lasting_failures, reopen_tests
+from fedward_cli.local.missing_tests import has_stored_test, lacks_tests, lasting_failures, reopen_tests
 from fedward_cli.local.near_copies import record_near_copies
 from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, record_data
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor
@@ -169,10 +169,11 @@ class Run:
         self.is_synthetic = before.synthetic
         self.devices = before.devices
         self.lost = lasting_failures(before, self.testing)
+        untested = [site for site in self.testing if not has_stored_test(before, self.folder, plan, site)]
         result = await self._federate(afterwards)
         if result.state == "Completed":
             # An external site's data may have been repaired, and nothing of the result rests on the earlier ones.
-            data = {site: self.job.data_folder(site) for site in self.testing if plan.is_external(site)}
+            data = {site: self.job.data_folder(site) for site in untested if plan.is_external(site)}
             await asyncio.to_thread(record_data, result.model_copy(update={"started_at": read_at}), self.folder, data)
         return result
 
