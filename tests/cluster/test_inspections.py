@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from hack.federation.commands import run_kubectl
-from hack.federation.operators import GROUP, POLICY, end_pod, jobs, names, the_pod
+from hack.federation.operators import GROUP, POLICY, container, end_pod, jobs, make_volume, names, set_status, the_pod
 from hack.kube.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
@@ -112,12 +113,27 @@ def test_an_inspection_waits_for_a_running_trainer(connected):
     assert end_inspection(federation, north, "brats")["cases"] == 120
 
 
-def test_a_report_is_not_lost_when_the_operator_is_killed(federation):
+def test_a_slow_inspection_gets_a_claim_and_its_report_outlasts_a_killed_operator(federation):
     north = federation.invite("north", {**POLICY, "datasets": [{"name": "brats", "volume": SCANS}]})
+    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    federation.hospital.patch(f"/api/v1/namespaces/{north}", {"metadata": {"labels": labels}})
     operator = federation.start_site(north)
-    pod = inspector_of(federation, north, "brats")
+    slow = inspector_of(federation, north, "brats")
+    running = {"startedAt": (datetime.now(UTC) - timedelta(minutes=11)).isoformat(timespec="seconds")}
+    set_status(federation.hospital, slow, containerStatuses=container(slow, running=running))
+    claims = f"/api/v1/namespaces/{north}/persistentvolumeclaims?labelSelector=fedward.io/component=inspection"
+    (claim,) = wait_until("a claim for the record", lambda: names(federation.hospital, claims))
+    make_volume(federation.hospital, north, claim)
+    pod = wait_until(
+        "the inspection runs with its claim",
+        lambda: inspector_of(federation, north, "brats"),
+        is_it=lambda pod: {"name": "record", "persistentVolumeClaim": {"claimName": claim}} in pod["spec"]["volumes"],
+    )
     operator.kill()
     end_pod(federation.hospital, pod, 0, message=json.dumps(COUNTED))
     federation.restart(operator)
     wait_until("it is counted", lambda: status_of(federation, north, "brats").get("cases") == 120)
     wait_until("no inspection is left", lambda: not inspections(federation, north))
+    assert names(federation.hospital, claims) == [claim]
+    federation.change_policy(north, stateVolume={"enabled": False})
+    wait_until("the claim is deleted", lambda: not names(federation.hospital, claims))
