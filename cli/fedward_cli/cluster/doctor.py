@@ -63,7 +63,9 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
         except ForbiddenError as error:
             unreadable.append(error.right)
     if not objects:
-        hint = f"; no right to {', '.join(unreadable)}; name a namespace with -n" if unreadable else ""
+        hint = f"; no right to {', '.join(unreadable)}" if unreadable else ""
+        if unreadable and not namespace:
+            hint += "; name a namespace with -n"
         raise ClusterError(f"nothing of Fedward is in {namespace or 'this cluster'}{hint}")
     findings, uncompared = _examine_policies(objects, run)
     unreadable += uncompared

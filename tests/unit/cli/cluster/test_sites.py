@@ -27,6 +27,13 @@ def test_the_doctor_lists_unreadable_resources():
         examine(None, Kubectl())
 
 
+@pytest.mark.parametrize("namespace", [None, "research"])
+def test_the_doctor_asks_for_a_namespace_only_if_none_is_given(namespace):
+    with pytest.raises(ClusterError, match="no right to list federatedsites") as raised:
+        examine(namespace, Kubectl(federatedsites=forbidden("list", "federatedsites", "")))
+    assert ("with -n" in str(raised.value)) == (namespace is None)
+
+
 @pytest.mark.heavy
 @given(st.from_regex(r"[a-z0-9]([-a-z0-9]{0,38}[a-z0-9])?", fullmatch=True))
 def test_a_sites_rights_have_valid_names_and_bind_each_account_to_its_own(name):
