@@ -22,7 +22,7 @@ from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.chosen_model import describe_chosen_model, is_chosen
 from fedward_cli.local.preparation import estimated_preparation, memory_warnings
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment, preloaded, running_shared_server
-from fedward_cli.tasks import unused_fields
+from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
@@ -69,6 +69,8 @@ def plan_document(job: JobFile) -> str:
 def shown_plan(plan: Plan) -> dict[str, Any]:
     """Return the fields of a plan that have an effect, with the names of its files instead of their contents."""
     shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True)
+    if plan.model.is_built_in and plan.training.normalization:
+        shown["training"]["normalization"] = shown_normalization(plan)
     for path in fields_ignored_by_bundles(plan.sections) if plan.model.bundle else unused_fields(plan):
         _remove(shown, path)
     for source in ("script", "bundle"):

@@ -20,7 +20,7 @@ from fedward_cli.report.site_classes import site_classes
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.tasks import unused_fields
+from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.files import write_file
 from fedward_protocol.pretrained import PRETRAINED
@@ -106,6 +106,8 @@ def read_settings(out: Path) -> dict[str, str]:
         return {}
     unused = tuple(f"{path}." for path in unused_fields(plan))
     fields = {name: value for name, value in plan_fields(plan).items() if not f"{name}.".startswith(unused)}
+    if plan.model.is_built_in and "training.normalization" in fields:
+        fields["training.normalization"] = shown_normalization(plan)
     return {
         name: value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
         for name, value in fields.items()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
 from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.privacy.spent import Filters, costly_mechanisms
@@ -23,10 +23,17 @@ _NOTABLE_SHARE = 0.25
 """The share of the scored structures that must be predicted too large, or in too many pieces, to cause a finding."""
 _COMPARE_DATA = "Compare the channels and labels of these cases with those of the training (fedward data check)."
 _KEEP_TEST = "Choose settings by the validation cases; tuning by the test makes its scores optimistic."
+_PREDICTED = " of the structures are predicted "
+_CROP_SHARE = "training.foregroundFraction"
 
 
-def model_findings(board: list[SplitScores], result: Result, filters: Filters) -> Iterator[Finding]:
-    """Yield one finding for each weakness of the model that the released scores show, naming the affected splits."""
+def model_findings(
+    board: list[SplitScores], result: Result, filters: Filters, unused: Container[str] = ()
+) -> Iterator[Finding]:
+    """Yield one finding for each weakness of the model that the released scores show, naming the affected splits.
+
+    `unused` has the paths of the settings without an effect on this run, which are not suggested.
+    """
     if not result.regions and (finding := next(filter(None, map(recognises_hospitals, board)), None)):
         yield finding
     for code, check, tuning in _CHECKS if result.regions else _CHECKS_OF_CLASSES:
@@ -37,9 +44,20 @@ def model_findings(board: list[SplitScores], result: Result, filters: Filters) -
             remedy = _COMPARE_DATA
         else:
             remedy = _known_cause(result, filters) or (tuning if "validation" in found else _KEEP_TEST)
-        yield Finding(code=code, message=" ".join(found.values()), remedy=remedy)
+        if check is _too_large and remedy == tuning and _CROP_SHARE not in unused:
+            remedy += f" A lower {_CROP_SHARE} can also help."
+        yield Finding(code=code, message=_joined(*found.values()), remedy=remedy)
     if not _known_cause(result, filters):
         yield from _weak_features(board, result)
+
+
+def _joined(first: str, *others: str) -> str:
+    """Join the sentences about several splits. Only the first says how the structures are predicted."""
+    sentences = [first]
+    for sentence in others:
+        share, repeated, _ = sentence.partition(_PREDICTED)
+        sentences.append(f"{share} are." if repeated else sentence)
+    return " ".join(sentences)
 
 
 def _weak_features(board: list[SplitScores], result: Result) -> Iterator[Finding]:
@@ -116,7 +134,7 @@ def _excess(split: SplitScores, metric: str, how: str) -> str:
     score = split.get("", metric)
     if score is None or score.value < _NOTABLE_SHARE:
         return ""
-    return f"In the {split.split} cases, {100 * score.value:.0f} % of the structures are predicted {how}."
+    return f"In the {split.split} cases, {100 * score.value:.0f} %{_PREDICTED}{how}."
 
 
 _CHECKS = (
@@ -130,7 +148,7 @@ _CHECKS = (
     (
         "PredictionsTooLarge",
         _too_large,
-        "It marks other tissue. Lower training.foregroundFraction, add rounds, or train with --effort full.",
+        "The model marks other tissue. Add rounds, or train with --effort full.",
     ),
     (
         "PredictionsScattered",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 from fedward_cli.tasks import classification, segmentation
 from fedward_cli.tasks.row import TaskCommands
@@ -31,4 +32,15 @@ def commands_of(plan: Plan) -> TaskCommands | None:
 def unused_fields(plan: Plan) -> set[str]:
     """Return the paths of the fields that a plan's built-in task ignores, and that are therefore not shown."""
     task = plan.model.built_in_task
-    return fields_of_other_tasks(task, plan.sections) | commands_for(task).unused_fields(plan) if task else set()
+    if task is None:
+        return set()
+    replaced = {"training.localEpochs"} if plan.training.local_steps else set()
+    return replaced | fields_of_other_tasks(task, plan.sections) | commands_for(task).unused_fields(plan)
+
+
+def shown_normalization(plan: Plan) -> list[dict[str, Any]]:
+    """Return a built-in task's `training.normalization`, with a window only for the channels that use one."""
+    return [
+        each.model_dump(mode="json", by_alias=True, include=None if each.method == "window" else {"method"})
+        for each in plan.training.normalization or ()
+    ]

@@ -53,6 +53,12 @@ def _write_bundle(folder: Folder, plan: Plan, _: Thresholds) -> None:
     write_monai_bundle(folder, plan)
 
 
+def _unused_fields(plan: Plan) -> set[str]:
+    training = plan.training
+    shows_whole_pictures = training.resize and (training.picture_size or training.patch) == training.patch
+    return probe.unused_fields(plan.model) | ({"training.foregroundFraction"} if shows_whole_pictures else set())
+
+
 COMMANDS = TaskCommands(
     settings=_settings,
     labels=_outlines,
@@ -63,6 +69,6 @@ COMMANDS = TaskCommands(
     prediction_folder="labels",
     footprint=segmentation_footprint,
     note_data=_note_label_values,
-    unused_fields=lambda plan: probe.unused_fields(plan.model),
+    unused_fields=_unused_fields,
     has_examples=True,
 )

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.spent import protections
 from fedward_cli.records import RESULT, Finding, Result, read_rounds, write_record
 from fedward_cli.records.findings import CLASS_TABLE, RESULT_OUTDATED, SEVERITIES, WRONG_LABELS_LEARNT
@@ -16,6 +18,7 @@ from fedward_cli.report.findings.data_sets import data_findings
 from fedward_cli.report.findings.labels import label_findings
 from fedward_cli.report.scoreboard import score_findings, scoreboard
 from fedward_cli.report.weaknesses import POOR_MODEL, model_findings
+from fedward_cli.tasks import unused_fields
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.label_check.evidence import Cause
 
@@ -43,7 +46,7 @@ def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
         [
             *label_findings(result),
             *course_findings(result, out),
-            *model_findings(board, result, applied),
+            *model_findings(board, result, applied, _unused_settings(out)),
             *protections(result, applied),
             *data_findings(result, checked.warnings),
             *score_findings(board),
@@ -52,6 +55,13 @@ def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
     if checked.classes:
         found = [_beside_class_table(each) for each in found]
     return tuple(sorted(_with_one_poor_model(found), key=_gravity))
+
+
+def _unused_settings(out: Path) -> set[str]:
+    try:
+        return unused_fields(Folder(out).read_plan())
+    except (OSError, InputError):  # the folder was passed on without its plan
+        return set()
 
 
 def write_result(out: Path, result: Result) -> Result:

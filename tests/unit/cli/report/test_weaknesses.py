@@ -5,12 +5,16 @@ import re
 import numpy as np
 import pytest
 from tests.unit.cli import runs
+from tests.unit.node.factories import make_plan
 
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.plan import shown_plan
 from fedward_cli.records import MODEL_CARD, RESULT, Mean, Score, write_record
 from fedward_cli.records.result import Segmentation
 from fedward_cli.report.page import write_report
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_imaging.segmentation.excess import Excess
+from fedward_protocol.plan import Model, Network, Training
 
 GOOD = {"dice": 0.8, "dice_liver": 0.9, "dice_cyst": 0.7, "too_large": 0.1, "too_many_pieces": 0.2}
 FINDINGS = {
@@ -68,6 +72,39 @@ def test_another_split_does_not_hide_the_advice_from_the_validation(other, tmp_p
         assert f"(Dice 0.050) in the {other} cases" in text
         assert FINDINGS["dice_cyst"][1] in text
         assert text.count("add rounds") == 1
+
+
+@pytest.mark.parametrize("poor", ["too_large", "too_many_pieces"])
+def test_an_excess_in_two_splits_is_described_once(poor, tmp_path):
+    for text in texts(tmp_path, GOOD, scores=scores("test", poor) + scores("validation", poor)):
+        assert text.count("of the structures are predicted") == 1
+        assert set(re.findall(r"In the (\w+) cases, \d+ %", text)) == {"test", "validation"}
+
+
+def write_plan(out, **training):
+    changes = {"model": Model(network=Network()), "training": Training.model_validate(training)}
+    plan = make_plan().model_copy(update=changes)
+    Folder(out).make()
+    Folder(out).plan.write_bytes(plan.canonical())
+    return plan
+
+
+@pytest.mark.parametrize(
+    ("sizes", "has_crops"), [({}, True), ({"resize": True}, False), ({"resize": True, "pictureSize": [128, 128]}, True)]
+)
+def test_the_share_of_foreground_crops_is_named_only_if_pictures_are_cropped(sizes, has_crops, tmp_path):
+    write_plan(tmp_path, patch=[64, 64], foregroundFraction=0.33, **sizes)
+    for text in texts(tmp_path, GOOD | {"too_large": 0.5}):
+        assert ("foregroundFraction" in text) == has_crops
+
+
+@pytest.mark.parametrize(("steps", "method"), [(10, "window"), (None, "zscore")])
+def test_card_and_plan_leave_out_epochs_and_windows_without_effect(steps, method, tmp_path):
+    plan = write_plan(tmp_path, localSteps=steps, normalization=[{"method": method, "upper": 1234}] * 4)
+    for text in (texts(tmp_path, GOOD)[2], str(shown_plan(plan))):
+        assert method in text
+        assert ("localEpochs" in text) == (steps is None)
+        assert ("1234.0" in text) == (method == "window")
 
 
 @pytest.mark.parametrize(("dimensions", "unit"), [(3, " in mm"), (2, " in mm or px"), (None, "")])
