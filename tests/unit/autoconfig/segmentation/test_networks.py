@@ -92,7 +92,7 @@ def test_a_given_network_gets_a_patch_that_it_accepts(name, args):
     assert forward_flops(plan) > 0
 
 
-def test_quick_effort_costs_about_the_same_for_any_data_and_less_for_tiny_data():
+def test_quick_effort_costs_about_the_same_for_any_size_of_scans_and_more_for_many_cases():
     def flops(*sites, network="DynUNet"):
         plan = plan_for(*sites, effort="quick", model={"network": {"name": network}})
         training = plan.training
@@ -103,12 +103,15 @@ def test_quick_effort_costs_about_the_same_for_any_data_and_less_for_tiny_data()
     # A network that sees whole scans gets half of the budget.
     reference = 2 * flops(site(cases=150), site(cases=70))
     large = [
-        site((512, 512, 600), (0.7, 0.7, 1), cases=5000),
+        site((512, 512, 600), (0.7, 0.7, 1), cases=150),
         site((320, 320, 20), (0.6, 0.6, 4), cases=30),
-        site((4000, 3000), cases=100_000),
+        site((4000, 3000), cases=500),
     ]
     for each in large:
         assert 0.4 < flops(each, each) / reference < 1.5
+    most_growth = 24
+    for each in (site((512, 512, 600), (0.7, 0.7, 1), cases=5000), site((4000, 3000), cases=100_000)):
+        assert 0.4 < flops(each, each) / (most_growth * reference) < 1.5
     assert flops(site((16, 16, 16), cases=6)) < reference / 40
     for network in ("ResNetUNet", "MobileNetUNet"):
         slices = [flops(each, each, network=network) for each in large]
