@@ -31,8 +31,9 @@ def _notice(plan: Plan, cases: Sequence[int], cards: int) -> str | None:
         cases: The number of cases at each site that trains.
         cards: The number of GPUs, which the sites share.
     """
-    steps = plan.rounds.count * sum(_steps_in_a_round(plan, count) for count in cases)
-    seconds = steps * ASSUMED_STEP_S / min(cards, len(cases))
+    by_site = [plan.rounds.count * _steps_in_a_round(plan, count) for count in cases]
+    steps = sum(by_site)
+    seconds = max(steps / cards, *by_site) * ASSUMED_STEP_S
     if seconds < _SHORT_S:
         return None
     duration = f"{seconds / 3600:.0f} hours" if seconds >= 2 * 3600 else f"{round(seconds / 60, -1):.0f} minutes"

@@ -7,6 +7,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.classification.class_shares import equalising_steps
 from fedward_autoconfig.classification.picture_size import SIDE, choose_picture_size
 from fedward_autoconfig.classification.targets import choose_classes
 from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
@@ -106,6 +107,7 @@ def _configure_whole_backbone(
     patch = choose_picture_size(draft, pool, side, f"each picture is resized, for the effort {draft.effort}", fitting)
     pictures = patch[0] * patch[-1] / SIDE**2
     size = _choose_batch_size(draft, pictures * backbone.megabytes_per_picture, memory_gib)
+    _choose_equal_steps(draft, pool, samples, size)
     steps = _choose_round_length(draft, samples, size, _FEWEST_WHOLE_BACKBONE_STEPS)
     reason = "enough for a pretrained network, and for momentum at the server to settle"
     rounds = draft.choose("rounds.count", _WHOLE_BACKBONE_ROUNDS[draft.effort], reason)
@@ -318,13 +320,29 @@ def _choose_batch_size(draft: Draft, megabytes_per_case: float, memory_gib: floa
     return draft.choose("training.batchSize", min(wanted, fitting), reason)
 
 
+def _choose_equal_steps(draft: Draft, pool: CombinedStatistics, samples: list[int], batch_size: int) -> None:
+    """Divide the steps of the usual epochs equally among the sites, if small sites have most cases of some class."""
+    if draft.get("training.localEpochs") is not None or draft.has_noise:
+        return
+    epoch_steps = [math.ceil(count / batch_size) for count in samples]
+    epochs = _epochs_for(_FEWEST_WHOLE_BACKBONE_STEPS, epoch_steps)
+    targets = [each["name"] for each in draft.get("data.targets")]
+    if steps := equalising_steps(pool, targets, [epochs * each for each in epoch_steps]):
+        reason = "the same at every site, because the large sites' classes would otherwise crowd out the others"
+        draft.choose("training.localSteps", steps, reason)
+
+
+def _epochs_for(fewest_steps: int, epoch_steps: list[int]) -> int:
+    return min(math.ceil(fewest_steps / max(epoch_steps)), 4)
+
+
 def _choose_round_length(draft: Draft, samples: list[int], batch_size: int, fewest_steps: int) -> list[int]:
     """Choose `training.localEpochs` unless the job sets a round's length, and return each site's steps in a round."""
     if given := draft.get("training.localSteps"):
         return [given] * len(samples)
     epoch_steps = [math.ceil(count / batch_size) for count in samples]
     reason = "each site works in proportion to its cases, and the models are averaged often"
-    epochs = draft.choose("training.localEpochs", min(math.ceil(fewest_steps / max(epoch_steps)), 4), reason)
+    epochs = draft.choose("training.localEpochs", _epochs_for(fewest_steps, epoch_steps), reason)
     return [epochs * steps for steps in epoch_steps]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, replace
-from statistics import NormalDist
+from statistics import NormalDist, fmean
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation import sparse_vector
@@ -17,6 +17,7 @@ from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.momentum import MOMENTUM_REASON, MOMENTUM_ROUNDS, server_momentum
 from fedward_autoconfig.training.score_noise import choose_score_noise
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.networks.row import Tuning
 from fedward_protocol.plan import Percentile
 from fedward_protocol.tasks import SEGMENTATION
@@ -44,6 +45,8 @@ _SCORING_WORK = 20.0
 """The cost of resampling and scoring a prediction, for each output and each voxel of the original grid."""
 _WORK_PER_CASE = 2e8
 """The fixed cost of evaluating a case: single windows use a CPU poorly, and distances between surfaces take time."""
+_UNEQUAL_SITES = 1.5
+"""Sites count as unequal if the largest has more than this many times the cases of the average site."""
 _MOST_EPOCHS = 1000
 _MOST_RATE = 5e-3
 _MOST_SHARING_RATE = 2
@@ -114,16 +117,18 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
         if _has_many_sites(draft, samples):
             _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
             recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_factor=2)
+    elif not draft.has_noise and _gains_from_epochs(pool, samples):
+        recipe = replace(recipe, prefers_epochs=True)
 
     study = LargeStudy(draft, pool, _evaluation_work(draft, pool, geometry))
     growth = study.growth(recipe.work * _quick_work(draft, geometry))
     recipe = replace(recipe, work=growth * recipe.work, longest_round=growth * recipe.longest_round)
     total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples), growth)
     choose_encoding(draft, geometry)
-    most_rounds = min(recipe.rounds, affordable_rounds(draft, geometry, total_steps / len(samples)) or recipe.rounds)
+    largest_share = max(epoch_steps) / sum(epoch_steps) if recipe.prefers_epochs else 1 / len(samples)
+    most_rounds = min(recipe.rounds, affordable_rounds(draft, geometry, largest_share * total_steps) or recipe.rounds)
     steps = _choose_round_length(draft, replace(recipe, rounds=most_rounds), epoch_steps, total_steps)
-    if most_rounds < recipe.rounds and max(steps) > recipe.round_steps:
-        draft.explain("training.localSteps", f"in shorter rounds, GPUs would wait for a link of {ASSUMED_MBPS} Mbit/s")
+    _explain_waiting(draft, steps, spares_link=most_rounds < recipe.rounds and max(steps) > recipe.round_steps)
     rounds = max(1, min(round(total_steps / sum(steps)), 2 * recipe.rounds))
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 
@@ -134,7 +139,9 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
         sparse_vector.choose_sparse_vector(draft, samples, rounds)
     else:
         _choose_aggregation(draft, samples, steps, rounds)
-    draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
+    # At full effort, a tiny site's short rounds must not cost the large sites their warm-up.
+    warmup = min(10, (min(steps) if draft.is_quick or draft.has_noise else int(fmean(steps))) // 5)
+    draft.choose("training.warmupSteps", warmup, "the optimiser starts each round without history")
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
     evaluation_work = max(len(steps), draft.held_out * pool.cases) * _evaluation_work(draft, pool, geometry)
@@ -148,6 +155,16 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     hours = min(math.ceil(5 * seconds / 3600), 9999)
     machine = "CPU core" if draft.is_quick else "GPU"
     draft.choose("rounds.deadline", f"{hours}h", f"ample for a round even if all sites share one slow {machine}")
+
+
+def _gains_from_epochs(pool: CombinedStatistics, samples: list[int]) -> bool:
+    """Return whether steps in proportion to the cases are worth the wait for the largest site.
+
+    They are not if that site lacks a label, which the other sites would then have few steps to teach.
+    """
+    largest, *others = ({label_name(each.name) for each in site.labels if each.drawn} for site in pool.sites.values())
+    has_all_labels = all(labels <= {*largest, "ignore"} for labels in others)
+    return has_all_labels and max(samples) > _UNEQUAL_SITES * fmean(samples)
 
 
 def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
@@ -227,6 +244,16 @@ def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], 
             reason = "the same at every site, so that none waits and the models are averaged often"
             draft.choose("training.localSteps", max(fewest, round(site_steps / recipe.rounds)), reason)
     return [draft.get("training.localSteps") or draft.get("training.localEpochs") * steps for steps in epoch_steps]
+
+
+def _explain_waiting(draft: Draft, steps: list[int], *, spares_link: bool) -> None:
+    """Add to the reason for a round's length what the sites wait for: their links, or the largest site."""
+    field = "training.localSteps" if draft.get("training.localSteps") else "training.localEpochs"
+    if spares_link:
+        draft.explain(field, f"in shorter rounds, GPUs would wait for a link of {ASSUMED_MBPS} Mbit/s")
+    if not draft.is_quick and (waiting := max(steps) / fmean(steps)) > _UNEQUAL_SITES:
+        cost = f"the others wait for the largest site, so a round lasts {waiting:.1f} times as long as with equal steps"
+        draft.explain(field, cost)
 
 
 def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:

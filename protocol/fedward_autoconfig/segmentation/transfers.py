@@ -33,7 +33,7 @@ def choose_encoding(draft: Draft, geometry: Geometry) -> None:
 def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> int | None:
     """Return the largest number of rounds for which model transfers stay short compared with the training time.
 
-    `site_steps` is a site's number of training steps over all rounds. The result is None if no such limit applies.
+    `site_steps` is the busiest site's number of steps over all rounds. The result is None if no such limit applies.
     """
     parameters = _large_model(draft, geometry)
     # Longer rounds would multiply the training of a job that counts in rounds.

@@ -1,0 +1,64 @@
+"""How the steps of a round are divided among sites of different sizes."""
+
+import pytest
+from tests.unit.autoconfig.classification import test_classification as classification
+from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+from tests.unit.autoconfig.test_large_studies import BRAINS, steps
+
+from fedward_autoconfig import configure
+from fedward_protocol.datasets.statistics import LabelStatistics
+
+
+@pytest.mark.parametrize("effort", ["quick", "full"])
+def test_two_sites_with_most_cases_of_fets_take_most_steps(effort):
+    plan = plan_for(*BRAINS, effort=effort)
+    assert steps(plan, BRAINS[:2]) / steps(plan, BRAINS) == pytest.approx((511 + 382) / 1251, abs=0.08)
+
+
+def test_tiny_sites_change_neither_the_length_nor_the_warm_up_of_a_full_training():
+    plan = plan_for(*BRAINS)
+    assert steps(plan, BRAINS) == pytest.approx(250_000, rel=0.03)
+    assert plan.training.warmup_steps == 10
+
+
+def test_the_plan_states_the_wait_for_the_largest_site():
+    choices = configure(named(BRAINS), job_spec(BRAINS), effort="full").choices
+    (reason,) = (each.reason for each in choices if each.field == "training.localEpochs")
+    assert "a round lasts 9.3 times as long" in reason  # 205 of an epoch's 509 steps, at 23 sites
+
+
+def test_similar_sites_take_equal_steps_at_full():
+    assert plan_for(site(cases=120), site(cases=100), site(cases=80)).training.local_steps
+
+
+@pytest.mark.parametrize("drawn", [True, False])
+def test_a_small_site_keeps_its_steps_at_full_if_it_alone_has_drawn_a_label(drawn):
+    large = site(cases=300, labels=("liver", LabelStatistics(name="tumour", value=2, drawn=drawn)))
+    assert (plan_for(large, site(cases=30)).training.local_steps is None) == drawn
+
+
+def hospital(cases, **counts):
+    classes = [{"name": name, "cases": count} for name, count in counts.items()]
+    targets = [{"name": "Diagnosis", "classes": classes}]
+    return site((300, 200), cases=cases, labels=(), channels=(classification.PICTURE,), targets=targets)
+
+
+# An epoch has 10 steps at this site, and 2 at one with 40 cases.
+LARGE = hospital(200, mild=100, moderate=100)
+
+
+@pytest.mark.parametrize(
+    ("other", "training", "expected"),
+    [
+        pytest.param(hospital(40, mild=10, severe=30), {}, 6, id="a class of its own"),
+        pytest.param(hospital(40, mild=25, severe=None), {}, 6, id="a withheld count"),
+        pytest.param(hospital(40, Mild=20, MODERATE=20), {}, None, id="the same classes"),
+        pytest.param(hospital(200, mild=100, severe=100), {}, None, id="the same size"),
+        pytest.param(hospital(10, severe=10), {}, None, id="too few cases for so many steps"),
+        pytest.param(hospital(40, mild=10, severe=30), {"localEpochs": 1}, None, id="given epochs"),
+        pytest.param(hospital(40, mild=10, severe=30), {"localSteps": 3}, 3, id="given steps"),
+    ],
+)
+def test_a_classifiers_steps_are_equal_if_a_small_site_has_most_cases_of_a_class(other, training, expected):
+    plan = classification.plan_for(LARGE, other, model=classification.MOBILENET, training=training)
+    assert plan.training.local_steps == expected
