@@ -12,9 +12,16 @@ from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.growth import only_refines
 from fedward_autoconfig.segmentation.large_studies import LargeStudy
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
-from fedward_autoconfig.segmentation.transfers import ASSUMED_MBPS, affordable_rounds, choose_encoding
+from fedward_autoconfig.segmentation.transfers import (
+    ASSUMED_MBPS,
+    FEWEST_ROUNDS,
+    affordable_rounds,
+    choose_encoding,
+    protects_updates,
+)
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
 from fedward_autoconfig.training.momentum import MOMENTUM_REASON, MOMENTUM_ROUNDS, server_momentum
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.datasets.labels import label_name
@@ -47,6 +54,8 @@ _WORK_PER_CASE = 2e8
 """The fixed cost of evaluating a case: single windows use a CPU poorly, and distances between surfaces take time."""
 _UNEQUAL_SITES = 1.5
 """Sites count as unequal if the largest has more than this many times the cases of the average site."""
+_LEAST_EPOCH_SHARE = 1 / 3
+"""A round is lengthened to one epoch only if it would cover at least this share of one."""
 _MOST_EPOCHS = 1000
 _MOST_RATE = 5e-3
 _MOST_SHARING_RATE = 2
@@ -117,16 +126,19 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
         if _has_many_sites(draft, samples):
             _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
             recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_factor=2)
-    elif not draft.has_noise and _gains_from_epochs(pool, samples):
-        recipe = replace(recipe, prefers_epochs=True)
 
     study = LargeStudy(draft, pool, _evaluation_work(draft, pool, geometry))
     growth = study.growth(recipe.work * _quick_work(draft, geometry))
     recipe = replace(recipe, work=growth * recipe.work, longest_round=growth * recipe.longest_round)
     total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples), growth)
     choose_encoding(draft, geometry)
-    largest_share = max(epoch_steps) / sum(epoch_steps) if recipe.prefers_epochs else 1 / len(samples)
-    most_rounds = min(recipe.rounds, affordable_rounds(draft, geometry, largest_share * total_steps) or recipe.rounds)
+    most_rounds = _most_rounds(draft, recipe, geometry, total_steps / len(samples))
+    if not draft.is_quick and _allows_unequal_steps(draft) and _gains_from_epochs(pool, samples):
+        epochs = total_steps / sum(epoch_steps)
+        epoch_rounds = _most_rounds(draft, recipe, geometry, epochs * max(epoch_steps))
+        if epochs >= FEWEST_ROUNDS and epochs / epoch_rounds >= _LEAST_EPOCH_SHARE:
+            recipe = replace(recipe, prefers_epochs=True)
+            most_rounds = epoch_rounds
     steps = _choose_round_length(draft, replace(recipe, rounds=most_rounds), epoch_steps, total_steps)
     _explain_waiting(draft, steps, spares_link=most_rounds < recipe.rounds and max(steps) > recipe.round_steps)
     rounds = max(1, min(round(total_steps / sum(steps)), 2 * recipe.rounds))
@@ -157,12 +169,28 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     draft.choose("rounds.deadline", f"{hours}h", f"ample for a round even if all sites share one slow {machine}")
 
 
+def _most_rounds(draft: Draft, recipe: _Recipe, geometry: Geometry, site_steps: float) -> int:
+    return min(recipe.rounds, affordable_rounds(draft, geometry, site_steps) or recipe.rounds)
+
+
+def _allows_unequal_steps(draft: Draft) -> bool:
+    """Return whether the largest site may take many times as long as the others, and send a much longer update.
+
+    A given deadline could leave that site out of every round, and a robust rule would treat its update as an outlier.
+    """
+    is_robust = draft.get("aggregation.algorithm") in (*RULES_WITHOUT_A_MEAN, "NormClippedMean")
+    return not (is_robust or protects_updates(draft) or draft.get("rounds.deadline"))
+
+
 def _gains_from_epochs(pool: CombinedStatistics, samples: list[int]) -> bool:
     """Return whether steps in proportion to the cases are worth the wait for the largest site.
 
     They are not if that site lacks a label, which the other sites would then have few steps to teach.
     """
-    largest, *others = ({label_name(each.name) for each in site.labels if each.drawn} for site in pool.sites.values())
+    largest, *others = (
+        {label_name(each.name) for each in site.labels if each.drawn and each.cases != 0}
+        for site in pool.sites.values()
+    )
     has_all_labels = all(labels <= {*largest, "ignore"} for labels in others)
     return has_all_labels and max(samples) > _UNEQUAL_SITES * fmean(samples)
 
@@ -231,7 +259,7 @@ def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], 
             uses_epochs = total_steps >= 5 * sum(epoch_steps)
             reason = "the patients of small and of large sites are used equally often"
         else:
-            uses_epochs = recipe.prefers_epochs and epochs >= 1 / 3
+            uses_epochs = recipe.prefers_epochs and epochs >= _LEAST_EPOCH_SHARE
             reason = "each site works in proportion to its cases, and the models are averaged often"
         most_epochs = int(min(recipe.longest_round / sum(epoch_steps), _MOST_EPOCHS))
         if uses_epochs and most_epochs:

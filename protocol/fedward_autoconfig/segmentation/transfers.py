@@ -16,7 +16,7 @@ _LARGE_MODEL = 2_500_000
 """The number of parameters from which updates are quantised. Fewer take under four seconds to send in float32."""
 _TRANSFER_SHARE = 0.1
 """Model transfers should take at most this share of the time that training steps take."""
-_FEWEST_ROUNDS = 60
+FEWEST_ROUNDS = 60
 """Transfers never limit a job to fewer rounds than this, because the sites' models drift apart in long rounds."""
 _BYTES_UP_AND_DOWN = {"fp16": (2, 4), "bf16": (2, 2), "int8": (1.02, 1.02)}
 _EXACT_BYTES = 4
@@ -41,18 +41,21 @@ def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> in
         return None
     up, down = _BYTES_UP_AND_DOWN.get(draft.get("transport.encoding"), (_EXACT_BYTES, _EXACT_BYTES))
     transfer_s = 8 * (up + down) * parameters / (ASSUMED_MBPS * 1e6)
-    return max(_FEWEST_ROUNDS, int(_TRANSFER_SHARE * site_steps * ASSUMED_STEP_S / transfer_s))
+    return max(FEWEST_ROUNDS, int(_TRANSFER_SHARE * site_steps * ASSUMED_STEP_S / transfer_s))
+
+
+def protects_updates(draft: Draft) -> bool:
+    """Return whether the job has noise, filters or secure aggregation, whose limits suit a usual round's change."""
+    return bool(draft.has_noise or draft.filters or draft.get("aggregation.secure"))
 
 
 def _large_model(draft: Draft, geometry: Geometry) -> int | None:
     """Return the model's number of parameters if the job's transfers are worth reducing; otherwise None.
 
     They are if the model is large, all of its layers are trained, the effort is `full`, and the job has no noise,
-    filters or secure aggregation.
+    filters or secure aggregation. Masked updates cannot be rounded.
     """
-    # Noise, filters and the range of secure aggregation suit the change of a usual round. Masks cannot be rounded.
-    is_protected = draft.has_noise or draft.filters or draft.get("aggregation.secure")
     sends_less = draft.only_evaluates or draft.get("model.trainable") is not None
-    if draft.is_quick or is_protected or sends_less or (geometry.parameters or 0) < _LARGE_MODEL:
+    if draft.is_quick or protects_updates(draft) or sends_less or (geometry.parameters or 0) < _LARGE_MODEL:
         return None
     return geometry.parameters

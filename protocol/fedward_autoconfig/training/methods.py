@@ -9,6 +9,8 @@ from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 BATCH_NORMS = "*.bn*"
 """The pattern in `model.local` that asks for FedBN (Li et al., 2021)."""
 
+RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
+
 _NAMES_BATCH_NORMS = re.compile(r"(^|[.*])bn")
 
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
 from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
-
-_RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
 
 
 def choose_prediction_checks(draft: Draft) -> None:
@@ -17,7 +16,7 @@ def choose_prediction_checks(draft: Draft) -> None:
     """
     is_protected = draft.has_noise or draft.filters or draft.get("evaluation.noise") is not None
     is_fixed = draft.only_evaluates or draft.get("model.trainable") is not None
-    if is_protected or is_fixed or draft.get("aggregation.algorithm") in _RULES_WITHOUT_A_MEAN:
+    if is_protected or is_fixed or draft.get("aggregation.algorithm") in RULES_WITHOUT_A_MEAN:
         return
     if draft.can_use(Capability.COARSE_PROFILE):  # a site of version 0.5 would send a covariance
         reason = (

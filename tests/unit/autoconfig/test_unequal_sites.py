@@ -37,6 +37,31 @@ def test_a_small_site_keeps_its_steps_at_full_if_it_alone_has_drawn_a_label(draw
     assert (plan_for(large, site(cases=30)).training.local_steps is None) == drawn
 
 
+def test_steps_are_equal_if_no_case_of_the_largest_site_has_a_label():
+    large = site(cases=300, labels=("liver", LabelStatistics(name="tumour", value=2, cases=0)))
+    assert plan_for(large, site(cases=30)).training.local_steps
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"aggregation": {"algorithm": "Median"}},
+        {"aggregation": {"algorithm": "Krum"}},
+        {"aggregation": {"secure": True}},
+        {"privacy": {"filters": [{"name": "normClip", "maxNorm": 1}]}},
+        {"rounds": {"deadline": "5m", "quorum": "75%"}},
+    ],
+)
+def test_steps_are_equal_at_full_if_the_job_limits_an_update_or_its_time(given):
+    assert plan_for(*BRAINS, **given).training.local_steps
+
+
+@pytest.mark.parametrize("sizes", [(20_000, 100, 100), (4000, *[1000] * 20)])
+def test_sites_with_too_many_cases_for_epochs_get_the_rounds_of_equal_sites(sizes):
+    sites = [site((140, 171, 137), cases=count) for count in sizes]
+    assert plan_for(*sites).rounds.count == plan_for(*[sites[0]] * len(sites)).rounds.count
+
+
 def hospital(cases, **counts):
     classes = [{"name": name, "cases": count} for name, count in counts.items()]
     targets = [{"name": "Diagnosis", "classes": classes}]
