@@ -71,6 +71,22 @@ def test_only_a_usable_card_selects_the_long_training(free, effort, visible, war
     assert bool(machine.gpu_warning() or machine.gpu_shortage(plan)) == warns
 
 
+@pytest.mark.torch
+def test_with_a_card_for_each_site_the_largest_site_decides_the_duration(install_cards, tmp_path):
+    install_cards([8 * GIB, 8 * GIB])
+    folders = {
+        name: sites.site(tmp_path / name, [f"{name}{number}" for number in range(cases)])
+        for name, cases in (("north", 9), ("south", 3))
+    }
+    settings = ["rounds.count=1000", "training.localEpochs=30", "training.batchSize=3"]
+    job = configure_job(load_job(None, settings, folders, spec=sourceless_spec()), print)
+    lines = []
+
+    announce_duration(job, job.plan(), lines.append)
+
+    assert "120,000 training steps, which take 5 hours" in lines[0]  # north takes 90,000 of 0.2 s
+
+
 @pytest.mark.heavy
 @pytest.mark.torch
 def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(install_cards, tmp_path):
