@@ -280,7 +280,7 @@ def _explain_waiting(draft: Draft, steps: list[int], *, spares_link: bool) -> No
     if spares_link:
         draft.explain(field, f"in shorter rounds, GPUs would wait for a link of {ASSUMED_MBPS} Mbit/s")
     if not draft.is_quick and (waiting := max(steps) / fmean(steps)) > _UNEQUAL_SITES:
-        cost = f"the others wait for the largest site, so a round lasts {waiting:.1f} times as long as with equal steps"
+        cost = f"with one equal GPU at each site, a round would last {waiting:.1f} times as long as with equal steps"
         draft.explain(field, cost)
 
 

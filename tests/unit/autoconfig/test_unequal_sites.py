@@ -24,7 +24,7 @@ def test_tiny_sites_change_neither_the_length_nor_the_warm_up_of_a_full_training
 def test_the_plan_states_the_wait_for_the_largest_site():
     choices = configure(named(BRAINS), job_spec(BRAINS), effort="full").choices
     (reason,) = (each.reason for each in choices if each.field == "training.localEpochs")
-    assert "a round lasts 9.3 times as long" in reason  # 205 of an epoch's 509 steps, at 23 sites
+    assert "a round would last 9.3 times as long" in reason  # 205 of an epoch's 509 steps, at 23 sites
 
 
 def test_similar_sites_take_equal_steps_at_full():
