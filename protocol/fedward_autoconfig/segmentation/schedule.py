@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from statistics import NormalDist, fmean
 
@@ -64,6 +65,9 @@ _MANY_SITES = 5
 _MANY_SITES_WORK = 1.3
 """The factor by which the compute budget grows if many sites share it, since each of them then takes few steps."""
 _MANY_SITES_LOGIT_SCALE = 4
+_ROOT_EXPONENT = 0.5
+_ROOT_SERVER_RATE = 1.5
+"""Weights by the root of the cases favour sites with few steps. This rate makes up for their shorter updates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +199,7 @@ def _gains_from_epochs(pool: CombinedStatistics, samples: list[int]) -> bool:
     return has_all_labels and max(samples) > _UNEQUAL_SITES * fmean(samples)
 
 
-def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
+def _has_many_sites(draft: Draft, weights: Sequence[float]) -> bool:
     """Return whether the job has so many sites that its schedule must make up for the few steps that each takes.
 
     Sites are counted by Kish's effective sample size, so a small one counts for less than one. The result is False for
@@ -204,8 +208,23 @@ def _has_many_sites(draft: Draft, samples: list[int]) -> bool:
     return (
         draft.can_use(Capability.LOGIT_SCALE)
         and draft.get("model.initial") is None
-        and sum(samples) ** 2 >= _MANY_SITES * sum(count**2 for count in samples)
+        and sum(weights) ** 2 >= _MANY_SITES * sum(weight**2 for weight in weights)
     )
+
+
+def _needs_root_weights(draft: Draft, samples: list[int]) -> bool:
+    """Return whether the sites should count by the square root of their cases, because a few would outweigh the rest.
+
+    With epochs, a site's size counts twice: in its steps, and in its weight. The result is True if the job has many
+    sites by the roots, but not by the cases. The gain was measured only for plain, quick jobs with Muon.
+    """
+    has_own_weights = draft.get("aggregation") is not None or draft.get("training.weightCap") is not None
+    if has_own_weights or protects_updates(draft) or not draft.can_use(Capability.WEIGHT_EXPONENT):
+        return False
+    if not (draft.is_quick and _uses_muon(draft)) or draft.get("training.localSteps"):
+        return False
+    roots = [count**_ROOT_EXPONENT for count in samples]
+    return _has_many_sites(draft, roots) and not _has_many_sites(draft, samples)
 
 
 def _has_sparse_vector(draft: Draft) -> bool:
@@ -354,6 +373,10 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
         if _uses_muon(draft) and (rate := _sharing_rate(draft)) > 1:
             rule["serverLearningRate"] = rate
             reason += ", and the server's rate for the values that the filter percentile drops"
+        elif _needs_root_weights(draft, samples):
+            rule |= {"weightExponent": _ROOT_EXPONENT, "serverLearningRate": _ROOT_SERVER_RATE}
+            reason += "; large sites already take more steps, so each counts by the square root of its cases"
+            _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
         draft.choose("aggregation", rule, reason)
 
 
