@@ -41,6 +41,7 @@ from fedward_imaging.datasets.splits.patients import group_cases, with_distinct_
 from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.splits.split_files import with_test_scans
+from fedward_imaging.datasets.splits.table_patients import divided_cases, with_table_patients
 from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
@@ -155,9 +156,12 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
         columns = {role: name for role, name in description.columns.items() if role == "patient" and lacks_patients}
         of_others = replace(description, columns=columns)
     others = [path for path in files if path not in folder.case_tables]
-    folder, of_table = read_beside_masks(resolve(folder, proposals), others, of_others)
-    check_declared_columns(folder, of_others)
-    return settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases), files)
+    read, of_table = read_beside_masks(resolve(folder, proposals), others, of_others)
+    check_declared_columns(read, of_others)
+    settled = settle(read, description, proposals + of_table, grouping_folders(root, read.cases), files)
+    if folder.case_tables:
+        settled = with_table_patients(settled, folder.cases)
+    return with_table_patients(settled, _with_patient_rows(read))
 
 
 def _with_label_table(folder: Folder, description: Description, files: list[Path], declared: list[Proposal]) -> Folder:
@@ -175,7 +179,8 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
     folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
-    if Topic.PATIENTS in of_table.sources and _keeps_together(folder, of_table):
+    folder = with_table_patients(folder, _with_patient_rows(read))
+    if Topic.PATIENTS in of_table.sources and not divided_cases(folder.cases, of_table.cases):
         folder = replace(folder, patient_tables=tuple(table.path for table in read.tables))
     names_everyone = Topic.PATIENTS in of_table.sources and all(case.patient for case in of_table.cases)
     if names_everyone and after == len(known.cases):
@@ -183,12 +188,9 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
     return folder
 
 
-def _keeps_together(folder: Folder, of_table: Folder) -> bool:
-    """Return whether all cases that share a patient in `of_table` also share one in `folder`."""
-    in_table = {case.name: case.patient for case in of_table.cases if case.patient}
-    grouped = zip(folder.cases, group_cases(folder.cases, None), strict=True)
-    pairs = {(in_table[case.name], patient) for case, patient in grouped if case.name in in_table}
-    return len(pairs) == len({named for named, _ in pairs})
+def _with_patient_rows(read: Folder) -> list[Case]:
+    """Return the cases that have a row in a table with a column of patients."""
+    return [case for case in read.cases if case.lines] if "patients" in read.columns else []
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:
