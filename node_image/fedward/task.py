@@ -188,7 +188,7 @@ class Task:
 
         Args:
             model: the trained model; not read where the task does not train.
-            samples: number of training cases behind it: its weight in the average, up to `training.weightCap`.
+            samples: number of training cases behind it, which decides its weight, up to `training.weightCap`.
             metrics: by name, or from `per_case` or `classification`; values that are not finite are left out.
             steps: optimiser steps taken.
             loss: mean training loss.

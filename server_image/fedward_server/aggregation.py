@@ -48,7 +48,7 @@ SMALLEST_BLOCK = 4_096
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """One site's update, with its weight in the average: the site's number of training cases, up to a cap."""
+    """One site's update, with its weight in the average, which follows from its number of training cases."""
 
     site: str
     values: BlockSource

@@ -65,6 +65,8 @@ _MANY_SITES = 5
 _MANY_SITES_WORK = 1.3
 """The factor by which the compute budget grows if many sites share it, since each of them then takes few steps."""
 _MANY_SITES_LOGIT_SCALE = 4
+_DOMINANT_SITE = 2
+"""A site dominates if it has more than this many times the cases of the average site."""
 _ROOT_EXPONENT = 0.5
 _ROOT_SERVER_RATE = 1.5
 """Weights by the root of the cases favour sites with few steps. This rate makes up for their shorter updates."""
@@ -213,9 +215,9 @@ def _has_many_sites(draft: Draft, weights: Sequence[float]) -> bool:
 
 
 def _needs_root_weights(draft: Draft, samples: list[int]) -> bool:
-    """Return whether the sites should count by the square root of their cases, because a few would outweigh the rest.
+    """Return whether the sites should count by the square root of their cases, because one of them dominates.
 
-    With epochs, a site's size counts twice: in its steps, and in its weight. The result is True if the job has many
+    With epochs, a site's size counts twice: in its steps, and in its weight. The job must also have many
     sites by the roots, but not by the cases. The gain was measured only for plain, quick jobs with Muon.
     """
     has_own_weights = draft.get("aggregation") is not None or draft.get("training.weightCap") is not None
@@ -224,7 +226,8 @@ def _needs_root_weights(draft: Draft, samples: list[int]) -> bool:
     if not (draft.is_quick and _uses_muon(draft)) or draft.get("training.localSteps"):
         return False
     roots = [count**_ROOT_EXPONENT for count in samples]
-    return _has_many_sites(draft, roots) and not _has_many_sites(draft, samples)
+    is_dominated = max(samples) > _DOMINANT_SITE * fmean(samples)
+    return is_dominated and _has_many_sites(draft, roots) and not _has_many_sites(draft, samples)
 
 
 def _has_sparse_vector(draft: Draft) -> bool:

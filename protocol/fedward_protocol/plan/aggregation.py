@@ -68,7 +68,10 @@ class _WeightedMean(_Rule):
     @model_validator(mode="after")
     def _sites_weight_secure_sums(self) -> Self:
         if self.secure and self.weight_exponent is not None:
-            raise ValueError("secure aggregation weights sites by their cases; remove weightExponent, or secure")
+            raise ValueError(
+                "secure aggregation weights sites by their cases; remove weightExponent, or secure. If the job was "
+                "written by --save, save it again with --set aggregation.secure=true, so that its other settings fit"
+            )
         return self
 
     def weight_of(self, samples: float) -> float:

@@ -22,7 +22,9 @@ def test_sites_beside_a_dominant_one_count_by_the_root_of_their_cases_in_as_many
     assert (plan.training, plan.rounds) == (plain.training, plain.rounds)
 
 
-@pytest.mark.parametrize("sizes", [THIRTEEN, (305, 201, 188), (36, 27, 13, 11), (400, 3, 3, 3, 3, 3)])
+@pytest.mark.parametrize(
+    "sizes", [THIRTEEN, (305, 201, 188), (36, 27, 13, 11), (400, 3, 3, 3, 3, 3), (30, 30, 30, 30, 3, 3)]
+)
 def test_few_sites_and_many_of_some_weight_count_by_their_cases(sizes):
     assert gain_of_four_times_the_cases(quick(sizes)) == 4
 

@@ -10,6 +10,7 @@ from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.job_file import changed_job
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import ALONE, Variant, choose_variants, parse_variants
 from fedward_cli.local.request import Request
@@ -48,6 +49,25 @@ def test_a_site_trains_alone_although_the_others_have_no_test_patient(tmp_path):
     write_site(tmp_path / "sites/large", ["t1"])
     write_site(tmp_path / "sites/tiny", ["t1"], patients=2)
     assert {site: len(plan.sites) for site, plan in plans_alone(tmp_path).items()} == {"large": 1, "tiny": 2}
+
+
+@pytest.mark.parametrize(("exponent", "has_begun", "rate"), [(0.5, False, 1), (0.5, True, 1.5), (1, False, 1.5)])
+def test_a_single_site_drops_the_rate_that_makes_up_for_small_sites(tmp_path, exponent, has_begun, rate):
+    for site in ("north", "south"):
+        write_site(tmp_path / "sites" / site, ["t1"])
+    rule = {"algorithm": "FedAvgM", "weightExponent": exponent, "serverLearningRate": 1.5}
+    job = Request(tmp_path / "sites", (), test_fraction=0.2).job()
+    job = changed_job(job, [f"aggregation={json.dumps(rule)}"], job.data_folders())
+    design = Design(job, tmp_path / "out", lambda: plan_of(job))
+    (pooled,) = design.trainings(choose_variants(None, {}, ["pooled"]), 1)
+    folder = Folder(pooled.folder)
+    first = plan_of(job if has_begun else design.job_of(pooled))
+    folder.make()
+    folder.plan.write_bytes(first.canonical())
+
+    resumed = plan_of(design.job_of(pooled))
+
+    assert first.aggregation.server_learning_rate == resumed.aggregation.server_learning_rate == rate
 
 
 def test_only_the_plain_federation_and_the_pool_are_one_fit_with_one_step_in_a_round(tmp_path):
