@@ -12,7 +12,6 @@ from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
-from fedward_imaging.datasets.splits.table_patients import divided_cases
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
 from fedward_imaging.datasets.tables.row_index import RowIndex
@@ -27,8 +26,7 @@ from fedward_protocol.reasons import RefusedError
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
     """Read the patients of a segmentation data set from the first table that names most of its scans.
 
-    Other tables are not used, because they may serve another purpose. A labels.csv may name only the scans that belong
-    together.
+    Other tables are not used, because they may serve another purpose.
 
     Returns:
         The data set with that table and with warnings about other tables, and the assignments of cases to patients
@@ -56,17 +54,11 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
                 warned = with_unread_table(folder, tables[0], index, refused)
             continue
         names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
-        is_meant = names_most or (candidates.are_chosen and _joins_cases(reading, folder))
-        if is_meant and (reading.proposals or reading.notices or description.columns or "split" in reading.columns):
+        if names_most and (reading.proposals or reading.notices or description.columns or "split" in reading.columns):
             gives_patients = any(each.topic is Topic.PATIENTS for each in reading.proposals)
             recorded = reading.record_in(folder if gives_patients else warned)
             return replace(recorded, cases=tuple(reading.cases)), list(reading.proposals)
     return warned, []
-
-
-def _joins_cases(reading: Reading, folder: Folder) -> bool:
-    """Return whether a table gives one patient to cases that count as several patients without it."""
-    return bool(divided_cases(folder.cases, [case for case in reading.cases if case.lines]))
 
 
 def read_beside_classes(
