@@ -117,6 +117,7 @@ class Case:
         unread_images: the files that may be a missing channel under a wrong name.
         has_short_list: the case lists fewer files than there are channels, so the missing channel is not known.
         grid_channel: the channel onto whose grid the other files are resampled; "" if they must share a grid.
+        table_patient: the patient's name in a table beside the masks, even if `patient` does not follow that table.
     """
 
     name: str
@@ -137,6 +138,7 @@ class Case:
     unread_images: tuple[Path, ...] = ()
     has_short_list: bool = False
     grid_channel: str = ""
+    table_patient: str | None = None
 
     @property
     def is_labelled(self) -> bool:

@@ -75,6 +75,7 @@ class Candidate:
         former_name: the case's name in the cohort of a program that ran with a release up to 0.5.
         is_listed_for_test: the hospital has listed the patient for the test.
         is_held_out: the data set's own split keeps the case from training.
+        table_patient: the patient's name in a table, which an opt-out can use in place of `patient`.
     """
 
     name: str
@@ -88,11 +89,13 @@ class Candidate:
     former_name: str = ""
     is_listed_for_test: bool = False
     is_held_out: bool = False
+    table_patient: str | None = None
 
     def named(self, root: Path) -> Named:
         """Return the names that opt-outs are matched with. Paths are relative to `root`."""
         files = [Path(os.path.relpath(path, root)).as_posix() for path in self.files]
-        return Named([self.name, *filter(None, self.aliases)], [self.patient], files)
+        patients = [self.patient, self.table_patient] if self.table_patient else [self.patient]
+        return Named([self.name, *filter(None, self.aliases)], patients, files)
 
 
 class Enrolment:

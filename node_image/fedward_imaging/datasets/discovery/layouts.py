@@ -41,7 +41,11 @@ from fedward_imaging.datasets.splits.patients import group_cases, with_distinct_
 from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.splits.split_files import with_test_scans
-from fedward_imaging.datasets.splits.table_patients import divided_cases, with_table_patients
+from fedward_imaging.datasets.splits.table_patients import (
+    divided_cases,
+    with_table_patients,
+    with_warning_of_divided_patients,
+)
 from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
@@ -87,7 +91,7 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
         refused.narrow(partial(_usable_choices, root, description, files))
         raise
     folder = with_test_scans(replace(folder, unopened=unopened), description)
-    return _with_patients_and_split(folder, description, files)
+    return with_warning_of_divided_patients(_with_patients_and_split(folder, description, files))
 
 
 def _usable_choices(
@@ -151,17 +155,15 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
         return _with_label_table(folder, description, files, proposals)
     of_others = description
     if folder.case_tables:
+        folder = with_table_patients(folder, {case.name: case.patient for case in folder.cases})
         # Another table may still have the patients that the table of cases lacks.
         lacks_patients = not any(case.patient for case in folder.cases)
         columns = {role: name for role, name in description.columns.items() if role == "patient" and lacks_patients}
         of_others = replace(description, columns=columns)
     others = [path for path in files if path not in folder.case_tables]
-    read, of_table = read_beside_masks(resolve(folder, proposals), others, of_others)
-    check_declared_columns(read, of_others)
-    settled = settle(read, description, proposals + of_table, grouping_folders(root, read.cases), files)
-    if folder.case_tables:
-        settled = with_table_patients(settled, folder.cases)
-    return with_table_patients(settled, _with_patient_rows(read))
+    folder, of_table = read_beside_masks(resolve(folder, proposals), others, of_others)
+    check_declared_columns(folder, of_others)
+    return settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases), files)
 
 
 def _with_label_table(folder: Folder, description: Description, files: list[Path], declared: list[Proposal]) -> Folder:
@@ -179,18 +181,13 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
     folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
-    folder = with_table_patients(folder, _with_patient_rows(read))
-    if Topic.PATIENTS in of_table.sources and not divided_cases(folder.cases, of_table.cases):
+    folder = with_table_patients(folder, {case.name: case.table_patient for case in read.cases})
+    if Topic.PATIENTS in of_table.sources and not divided_cases(folder.cases):
         folder = replace(folder, patient_tables=tuple(table.path for table in read.tables))
     names_everyone = Topic.PATIENTS in of_table.sources and all(case.patient for case in of_table.cases)
     if names_everyone and after == len(known.cases):
         return with_distinct_patients(folder, of_table.sources[Topic.PATIENTS])
     return folder
-
-
-def _with_patient_rows(read: Folder) -> list[Case]:
-    """Return the cases that have a row in a table with a column of patients."""
-    return [case for case in read.cases if case.lines] if "patients" in read.columns else []
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:

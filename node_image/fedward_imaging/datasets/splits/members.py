@@ -21,7 +21,8 @@ def candidate_of(case: Case, patient: str) -> Candidate:
 
     It has all names of the case and its patient.
     """
-    return Candidate(case.name, patient, "unused", aliases=(case.patient or "", *case.aliases), files=case.files)
+    aliases = (case.patient or "", *case.aliases)
+    return Candidate(case.name, patient, "unused", aliases=aliases, files=case.files, table_patient=case.table_patient)
 
 
 def checked_candidate(

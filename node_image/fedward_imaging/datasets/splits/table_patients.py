@@ -6,7 +6,7 @@ The two are not joined, because dataset.json is also how a site overrules a colu
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.cases import Case, Folder, notice_about
@@ -15,34 +15,28 @@ from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
 
 
-def with_table_patients(folder: Folder, in_table: Sequence[Case]) -> Folder:
-    """Let opt-outs use a table's names of patients, and warn if the data set divides one of these patients.
+def with_table_patients(folder: Folder, patients: Mapping[str, str | None]) -> Folder:
+    """Record the `patients` that a table gives the cases, by the cases' names. This does not change the split."""
+    cases = (replace(case, table_patient=name) if (name := patients.get(case.name)) else case for case in folder.cases)
+    return replace(folder, cases=tuple(cases))
 
-    `in_table` has the cases with the patients that the table gives them.
-    """
-    names = {case.name: case.patient for case in in_table if case.patient}
-    if not names:
-        return folder
-    cases = tuple(_with_alias(case, names.get(case.name)) for case in folder.cases)
+
+def with_warning_of_divided_patients(folder: Folder) -> Folder:
+    """Add a warning if the data set's final patients divide a patient of its table."""
     notices = notice_about(
-        divided_cases(folder.cases, in_table),
+        divided_cases(folder.cases),
         NoticeCode.SAME_PATIENT_SUSPECTED,
-        "cases have one patient in a table but not in dataset.json, which is followed",
-        "If the table is right, scores can be too high, and an opt-out can miss cases. "
-        "Correct or remove the patients in the file that is wrong.",
+        "cases have one patient in a table, but a segmentation of this folder counts them as several",
+        "If the table is right, scores can be too high, and an opt-out can miss cases. Give every scan a row, and "
+        "remove any other patients from dataset.json. If the table is wrong, remove its column of patients.",
     )
-    return replace(folder, cases=cases, notices=folder.notices + notices)
+    return replace(folder, notices=folder.notices + notices)
 
 
-def divided_cases(cases: Sequence[Case], in_table: Sequence[Case]) -> list[str]:
-    """Return the names of the cases whose patient in a table counts as several patients in `cases`."""
-    names = {case.name: caseless(case.patient) for case in in_table if case.patient}
+def divided_cases(cases: Sequence[Case]) -> list[str]:
+    """Return the names of the cases whose patient in a table counts as several patients."""
     counted = defaultdict(set)
     for case, patient in zip(cases, group_cases(cases, None), strict=True):
-        if case.name in names:
-            counted[names[case.name]].add(patient)
-    return [case for case, name in names.items() if len(counted[name]) > 1]
-
-
-def _with_alias(case: Case, name: str | None) -> Case:
-    return replace(case, aliases=(*case.aliases, name)) if name and name not in case.aliases else case
+        if case.table_patient:
+            counted[caseless(case.table_patient)].add(patient)
+    return [case.name for case in cases if case.table_patient and len(counted[caseless(case.table_patient)]) > 1]

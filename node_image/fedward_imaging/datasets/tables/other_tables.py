@@ -12,6 +12,7 @@ from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
+from fedward_imaging.datasets.splits.table_patients import with_table_patients
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
 from fedward_imaging.datasets.tables.row_index import RowIndex
@@ -53,11 +54,14 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
             if warned is folder:
                 warned = with_unread_table(folder, tables[0], index, refused)
             continue
+        patients = {case.name: case.patient for case in reading.cases if case.lines and "patients" in reading.columns}
         names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
         if names_most and (reading.proposals or reading.notices or description.columns or "split" in reading.columns):
             gives_patients = any(each.topic is Topic.PATIENTS for each in reading.proposals)
             recorded = reading.record_in(folder if gives_patients else warned)
-            return replace(recorded, cases=tuple(reading.cases)), list(reading.proposals)
+            return with_table_patients(replace(recorded, cases=tuple(reading.cases)), patients), list(reading.proposals)
+        if candidates.are_chosen:
+            warned = with_table_patients(warned, patients)
     return warned, []
 
 

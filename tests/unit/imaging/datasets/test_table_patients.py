@@ -55,18 +55,28 @@ def test_the_check_names_the_divided_cases_of_a_table_of_cases(tmp_path):
 
 
 @pytest.mark.parametrize("layout", [nnunet, pairs])
-@pytest.mark.parametrize(("in_table", "expected"), [("AA", ["A", "A"]), ("AB", ["case0", "case1"])])
-def test_a_short_table_is_followed_only_if_it_joins_cases(tmp_path, layout, in_table, expected):
-    write(tmp_path, layout, "", in_table)
-    assert patients(tmp_path) == [*expected, *NAMES[2:]]
+def test_a_short_table_changes_no_patient_but_gets_the_warning(tmp_path, layout):
+    write(tmp_path, layout, "", "AA")
+    assert patients(tmp_path) == list(NAMES)
+    assert warnings_of(tmp_path)["SamePatientSuspected"].cases == ("case0", "case1")
 
 
 @pytest.mark.parametrize("layout", [nnunet, pairs])
 @pytest.mark.parametrize(
-    ("declared", "in_table", "count"), [("XXYYZZ", "AABBCC", 2), ("XXYYZZ", "ABCDEF", 2), ("", "ABCDEF", 1)]
+    ("declared", "in_table", "opt_out", "excluded", "is_clear"),
+    [
+        ("XXYYZZ", "AABBCC", "A", [0, 1], True),
+        ("XXYYZZ", "ABCDEF", "A", [0, 1], True),
+        ("XXYYZZ", "AA", "A", [0, 1], True),
+        ("", "ABCDEF", "A", [0], True),
+        ("", "AB", "A", [0], True),
+        ("UVWXYZ", "AABBCC", "A", [0, 1], False),
+        ("112233", "223311", "patient\n2", [0, 1, 2, 3], False),
+    ],
 )
-def test_an_opt_out_can_use_the_name_in_the_table(tmp_path, layout, declared, in_table, count):
+def test_an_opt_out_can_use_the_name_in_the_table(tmp_path, layout, declared, in_table, opt_out, excluded, is_clear):
     write(tmp_path, layout, declared, in_table)
-    (tmp_path / "opt-out.txt").write_text("A")
-    excluded = [each.case.name for each in open_dataset(tmp_path, FOR_MASKS).declared() if each.exclusion]
-    assert excluded == list(NAMES[:count])
+    (tmp_path / "opt-out.txt").write_text(opt_out)
+    dataset = open_dataset(tmp_path, FOR_MASKS)
+    assert [number for number, each in enumerate(dataset.declared()) if each.exclusion] == excluded
+    assert [each.code for each in dataset.opt_out_notices()] == ([] if is_clear else ["OptOutUnclear"])
