@@ -138,7 +138,7 @@ class Case:
     unread_images: tuple[Path, ...] = ()
     has_short_list: bool = False
     grid_channel: str = ""
-    table_patient: str | None = None
+    table_patient: str | None = field(default=None, compare=False)
 
     @property
     def is_labelled(self) -> bool:
