@@ -13,7 +13,7 @@ from hack.kube import essentials
 from hack.kube.component import Component
 from hack.kube.container_runtime import unmount_below
 from hack.kube.control_plane import ControlPlane
-from hack.kube.machine import Machine
+from hack.kube.machine import Machine, reserve_cpu
 from hack.kube.network import Namespace
 from hack.kube.waiting import wait_until
 
@@ -47,6 +47,7 @@ class Cluster:
         kubeconfig = str(self.plane.admin_kubeconfig)
         self._helpers.append(_start_module(self._folder, "volume_provisioner", kubeconfig, str(self.volumes)))
         self._helpers.append(_start_module(self._folder, "network_policy_agent", kubeconfig, self.network.name))
+        reserve_cpu(self.pids())
         wait_until("names are answered", self._names_are_answered)
 
     @contextmanager
@@ -70,6 +71,7 @@ class Cluster:
             machine.start()
             agent = _start_module(folder, "network_policy_agent", str(self.plane.admin_kubeconfig), network.name)
             afterwards.callback(agent.stop)
+            reserve_cpu([agent.pid])
             yield machine
 
     def kubectl(self, *arguments: str, manifest: object = None) -> str:

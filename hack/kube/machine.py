@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from pathlib import Path
 
 from hack.kube.build import cache
@@ -39,6 +40,7 @@ class Machine:
         require_room(self._folder)
         self.start_kubelet()
         self._start_proxy()
+        reserve_cpu(self.pids())
         wait_until(f"{self.name} is ready", self.is_ready)
 
     def start_kubelet(self) -> None:
@@ -54,6 +56,7 @@ class Machine:
             *(f"--cert-dir={self._folder / 'kubelet-pki'}", f"--hostname-override={self.name}"),
             f"--node-ip={self._namespace.address}",
         )
+        reserve_cpu(self.pids())
 
     def kill_kubelet(self) -> None:
         """Kill the kubelet; containers continue to run."""
@@ -137,6 +140,20 @@ class Machine:
             "syncFrequency": "10s",
             "nodeStatusUpdateFrequency": "4s",
         }
+
+
+def reserve_cpu(pids: Iterable[int]) -> None:
+    """Give Kubernetes' own processes as large a share of the processors as the pods of two nodes have.
+
+    Busy trainers would otherwise starve them. A new pod's network policy then comes too late, and its job fails.
+    """
+    if not (_CGROUPS / "cpu/cpu.shares").exists():  # with cgroup v2, the pods get no larger share either
+        return
+    group = _CGROUPS / "cpu/fw-system"
+    group.mkdir(exist_ok=True)
+    (group / "cpu.shares").write_text(str(2 * _SHARES))
+    for pid in pids:
+        (group / "cgroup.procs").write_text(str(pid))
 
 
 def make_cgroup(name: str) -> None:
