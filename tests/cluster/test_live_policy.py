@@ -136,6 +136,7 @@ def test_an_upgrade_completes_an_installation_whose_kind_was_offered_too_late(si
 
 @pytest.mark.parametrize("then", ["helm3", "helm"])
 @pytest.mark.parametrize("site", ["helm3"], indirect=True)
+@pytest.mark.thorough
 def test_a_change_that_version_0_3_lost_is_reported_and_an_upgrade_applies_it(site, then):
     released = releases.unpacked(releases.VERSIONS["0.3.0"]) / "charts/fedward-site"
     # That chart's hook does not wait for the policy's kind, so the test takes Helm's last step.

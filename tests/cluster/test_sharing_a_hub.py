@@ -150,6 +150,7 @@ def test_a_hub_without_the_value_creates_no_namespace_and_helm_never_deletes_one
     assert {release.team, dropped, last} <= namespaces()
 
 
+@pytest.mark.thorough
 def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_doctor(federation, release):
     release.install(chart=releases.unpacked("94b1868a") / "charts/fedward-hub")
 

@@ -65,6 +65,7 @@ def values(scores):
 
 
 @pytest.mark.torch
+@pytest.mark.thorough
 def test_noisy_scores_and_subgroups_of_version_0_4_stay_the_same_and_stay_spent(kept):
     folder = Folder(kept.path / "out")
     site = write_site_with_subgroups(kept.path / "north")

@@ -20,7 +20,7 @@ from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tensors import read_tensors
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended, pytest.mark.thorough]
 
 JOB = """
 apiVersion: fedward.io/v1alpha1

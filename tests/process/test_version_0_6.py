@@ -17,7 +17,7 @@ from fedward_cli.records import read_result
 from fedward_node.gateway.audit_log.audit import verify
 from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended, pytest.mark.thorough]
 
 PRIVATE_HEAD = (
     "model.network={name: DINOv2Probe, pretrained: facebook/dinov2-small}",
