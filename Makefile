@@ -172,7 +172,7 @@ deploy: $(CLI_READY) ## install a hub and two hospitals with synthetic scans fro
 	@$(BIN)/python -m hack.federation.trial deploy --registry='$(REGISTRY)' --confirm='$(CONFIRM)' --pull-secret='$(PULL_SECRET)'
 undeploy: $(CLI_READY) ## remove what `make deploy` installed; asks first
 	@$(BIN)/python -m hack.federation.trial undeploy --confirm='$(CONFIRM)'
-bundle:         ## pack images and charts for a site without internet
+bundle:         ## pack images, charts and manual for a site without internet
 	@scripts/images.sh --bundle dist/fedward-bundle.tar
 release:        ## build wheel, charts, images, bills of materials and checksums into dist/
 	@scripts/release.sh

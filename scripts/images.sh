@@ -4,7 +4,7 @@
 #   scripts/images.sh [NAME...]       build the named images, or all
 #   scripts/images.sh --push REGISTRY build all, and push them with scripts/push_images.sh
 #   scripts/images.sh --start         build all, and start the program of each once
-#   scripts/images.sh --bundle FILE   build all, and pack them with the charts for a site without internet
+#   scripts/images.sh --bundle FILE   build all, and pack them with the charts and the manual for a site without internet
 #   scripts/images.sh --base          where no registry answers, make a base for later builds with mmdebstrap
 #
 # Needs buildah (as root, or within `buildah unshare`) or docker with buildx, and bash 4.4.
@@ -173,7 +173,7 @@ if command -v flock >/dev/null; then flock 9; fi  # macOS has none; run one buil
 if [ "${1:-}" = --bundle ]; then
   build_images "${images[@]}"
   mkdir -p "$(dirname "$2")"
-  tar -cf "$2" --exclude=digests.txt charts docs/how-to/{images,one-server}.md scripts/{push_images,site_server}.sh \
+  tar -cf "$2" --exclude=digests.txt charts docs CHANGELOG.md scripts/{push_images,site_server}.sh \
     -C "$cache" "${images[@]/%/.tar}"
 elif [ "${1:-}" = --push ]; then
   [ -n "${2:-}" ] || fail "name a registry that your cluster can reach: make push REGISTRY=registry.example.org/fedward"
