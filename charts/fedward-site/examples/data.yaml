@@ -18,7 +18,7 @@ policy:
   limits: {cpu: "3", memory: 12Gi}
   # nodeSelector: {pool: research}  # the nodes of trainers and inspections
   concurrency: 1
-  # Add a budget, for example budget: {epsilon: 8.0}, to refuse updates of jobs without differential privacy.
+  # To require differential privacy, see docs/how-to/hospital-admin.md#set-a-privacy-budget.
   privacy:
     minCases: 5      # no metric or count of fewer patients leaves
     requiredFilters: [{name: normClip, maxNorm: 10.0}]
