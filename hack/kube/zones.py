@@ -17,6 +17,7 @@ from pathlib import Path
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.nodes import GPU
+from hack.kube.waiting import wait_until
 
 ZONE = "topology.kubernetes.io/zone"
 _ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
@@ -62,6 +63,23 @@ def add_node(
     plane.request("POST", "/api/v1/nodes", {"metadata": metadata, "status": status})
     # This also removes the taint not-ready, which every new node gets.
     plane.patch(f"/api/v1/nodes/{name}", {"spec": {"taints": [{"key": key, "effect": "NoSchedule"} for key in taints]}})
+
+
+def remove_nodes(plane: ControlPlane, selector: str) -> None:
+    """Delete the nodes that a label selector matches, once their disks are detached. Their pods must be gone.
+
+    Kubernetes assumes that a newly attached disk is mounted until the node's status next changes. If the node is
+    deleted before that, no other node gets the disk for six minutes.
+    """
+    path = f"/api/v1/nodes?labelSelector={selector}"
+    names = {node["metadata"]["name"] for node in plane.request("GET", path)["items"]}
+
+    def attachments() -> list[dict]:
+        specs = (each["spec"] for each in plane.request("GET", _ATTACHMENTS)["items"])
+        return [spec for spec in specs if spec["nodeName"] in names]
+
+    wait_until("the nodes' disks are detached", attachments, is_it=lambda seen: not seen)
+    plane.request("DELETE", path)
 
 
 def add_disk(plane: ControlPlane, namespace: str, claim: str, zone: str) -> None:

@@ -12,7 +12,7 @@ from hack.federation.operators import GROUP, Federation, end_pod, install_crds, 
 from hack.kube.build import MISSING, binaries
 from hack.kube.nodes import GPU
 from hack.kube.waiting import wait_until
-from hack.kube.zones import add_disk, add_node, claims_of, zonal_cluster
+from hack.kube.zones import add_disk, add_node, claims_of, remove_nodes, zonal_cluster
 from tests.cluster.test_automatic_job import end_inspection
 from tests.cluster.test_inspections import policy_of
 from tests.tutorials import yaml_blocks
@@ -96,7 +96,11 @@ class Cluster:
             pods = (pod for pod in self.plane.request("GET", path)["items"] if pod["metadata"]["name"].startswith(job))
             return next((pod for pod in pods if "deletionTimestamp" not in pod["metadata"] and is_it(pod)), None)
 
-        return wait_until(f"the {component} of {job} runs", look)
+        try:
+            return wait_until(f"the {component} of {job} runs", look)
+        except AssertionError as error:
+            error.add_note(self.kubectl(["get", "sitejobs,pods,volumeattachments,events", "--all-namespaces"]))
+            raise
 
     def wait_for_cause(self, job, cause):
         """Wait until the hub shows why a trainer waits, and return the message at the hospital."""
@@ -136,7 +140,7 @@ class Cluster:
         # The garbage collector takes up to 30 s to discover new kinds.
         self.kubectl(["delete", "jobs", "--all", "--all-namespaces", "--wait=false"])
         wait_until("no pods", lambda: not self.plane.request("GET", "/api/v1/pods")["items"])
-        self.plane.request("DELETE", "/api/v1/nodes?labelSelector=pool!=system")
+        remove_nodes(self.plane, "pool!=system")
         self.taint_system([])
         self.federation.change_policy(
             self.site, gpus=documented_policy()["gpus"], concurrency=1, nodeSelector={}, tolerations=[]
