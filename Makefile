@@ -33,7 +33,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export MYPY_CACHE_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/mypy
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process test-all cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
+.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process test-all cluster cluster-all extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -72,7 +72,7 @@ test: lint imports ## every static check, the quick tests, and a small federatio
 	@[ ! -s $(SKIPPED) ] || echo "$(SKIPPED) lists what the skipped tests need."
 	@echo "Passed. \`make process\` runs the second stage, and \`make test-all\` runs everything."
 test-all:       ## everything, as before a release; takes hours (Debian, as root)
-	@$(MAKE) --no-print-directory -j 1 nodes kube demo test process extended-all cluster e2e-all upgrade installs
+	@$(MAKE) --no-print-directory -j 1 nodes kube demo test process extended-all cluster-all e2e-all upgrade installs
 
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports compatibility docs
@@ -94,9 +94,11 @@ unit: setup
 # These tests often wait for timers, so a third worker keeps both cores busy.
 cluster: setup  ## operators, charts and commands against a real API server (after `make kube`)
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and not thorough' tests/cluster
-extended: setup ## tutorials, examples, further trainings, and runs of earlier releases
+cluster-all: setup ## the same, outages, rare failures, and the administrators' procedures
+	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m cluster tests/cluster
+extended: setup ## the first tutorial, the slow guards against leaks, and runs of the oldest and the newest release
 	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended and not thorough' $(call marked,extended)
-extended-all: setup ## the same, statistical simulations, the releases in between, and the longest trainings
+extended-all: setup ## the same, all tutorials and examples, further trainings, simulations, and the releases in between
 	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended or thorough' $(NO_CLUSTERS)
 kueue: setup    ## test trainers behind the Kueue in FEDWARD_TEST_KUEUE (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
@@ -118,8 +120,7 @@ nodes:          ## install what real nodes and images take (Debian, as root)
 	@scripts/images.sh --base || echo "There is no base image; set BASE_IMAGE to build the images."
 e2e: setup      ## two real clusters of containers, three hospitals, the charts, one trained model (root; after `make kube nodes`)
 	@$(PYTEST) -rfEs -m 'e2e and not thorough' tests/e2e
-e2e-all: setup  ## the same, everything that can go wrong in it, and the long tests that `make cluster` leaves out
-	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and thorough' tests/cluster
+e2e-all: setup  ## the same, custom programs, everything that can go wrong, and the cluster tutorial
 	@$(PYTEST) -rfEs -m e2e tests/e2e
 	@$(MAKE) --no-print-directory tutorial
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs

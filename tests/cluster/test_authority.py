@@ -19,7 +19,7 @@ from tests.cluster.test_revocation import spec as spec  # its job
 from fedward_operator import naming
 from fedward_protocol.pki import Authority, Credentials, ca_fingerprint
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 SECRET = "--authority-secret=fedward-authority"
 CREATE = [SECRET, "--make-authority"]

@@ -298,6 +298,7 @@ def job(name: str, tries: int) -> Manifest:
     return resource("FederatedJob", name, NAMESPACE, wanted)
 
 
+@pytest.mark.thorough
 def test_a_hub_keeps_its_jobs_when_upgraded_rolled_back_and_reinstalled(
     centre: Cluster, old_charts: dict[str, Path]
 ) -> None:
@@ -361,6 +362,7 @@ def definitions(part: str) -> set[str]:
 # ---------------------------------------------------------------- the site's chart
 
 
+@pytest.mark.thorough
 def test_an_invalid_policy_is_refused_and_a_corrected_one_is_installed(clinic: Cluster, tmp_path: Path) -> None:
     wrong = tmp_path / "wrong.yaml"
     wrong.write_text(DATA.read_text().replace("approval: manual", "approval: sometimes"))
@@ -389,6 +391,7 @@ def clear(clinic: Cluster) -> None:
     wait_until("nothing is left", clinic.left, is_it=lambda left: not left)
 
 
+@pytest.mark.thorough
 def test_a_site_is_installed_with_its_policy_upgraded_rolled_back_and_uninstalled(
     clinic: Cluster, old_charts: dict[str, Path], tmp_path: Path
 ) -> None:
@@ -435,6 +438,7 @@ def test_a_site_is_installed_with_its_policy_upgraded_rolled_back_and_uninstalle
     clear(clinic)
 
 
+@pytest.mark.thorough
 def test_definitions_of_another_owner_are_named_and_nothing_is_installed(clinic: Cluster) -> None:
     run_kubectl(clinic.plane, "apply", "-f", str(ROOT / "charts/common/files/crds/sitejobs.yaml"))
 
@@ -446,6 +450,7 @@ def test_definitions_of_another_owner_are_named_and_nothing_is_installed(clinic:
     assert clinic.look("deployment", "fedward-gateway")
 
 
+@pytest.mark.thorough
 def test_the_administrator_of_one_namespace_installs_upgrades_and_uninstalls(clinic: Cluster, tmp_path: Path) -> None:
     clear(clinic)
     files = ("--values", VALUES / "site/defaults.yaml", "--values", DATA, "--set", "crds.enabled=false")
@@ -475,6 +480,7 @@ def test_the_administrator_of_one_namespace_installs_upgrades_and_uninstalls(cli
     staff.helm("uninstall")
 
 
+@pytest.mark.thorough
 def test_monitoring_without_the_prometheus_operator_is_refused_with_a_hint(clinic: Cluster) -> None:
     with pytest.raises(HelmError, match=r"no Prometheus Operator; install it first, or set monitoring.enabled=false"):
         clinic.install(CHARTS["site"], "--set", "monitoring.enabled=true")

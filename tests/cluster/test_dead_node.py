@@ -17,7 +17,7 @@ from hack.link import Link
 
 from fedward_operator import naming
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 DEAD, RACK = "dead", {"rack": "of-the-dead-node"}
 JOBS = ("plain", "stateful")

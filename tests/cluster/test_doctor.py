@@ -41,6 +41,7 @@ def installed(federation):
         run("uninstall", "fedward", "--namespace", namespace, "--kubeconfig", plane.admin_kubeconfig)
 
 
+@pytest.mark.thorough
 def test_doctor_and_helm_test_find_the_same_problem(federation, installed):
     """The check's pod has only the permissions of its Role."""
     (rights,) = [each for each in render("site") if each["kind"] == "Role" and "check" in each["metadata"]["name"]]
@@ -62,6 +63,7 @@ def test_doctor_and_helm_test_find_the_same_problem(federation, installed):
         assert "deployment fedward-gateway: MinimumReplicasUnavailable" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("part", ["hub", "site"])
 def test_helm_test_waits_for_the_check_and_prints_its_log(federation, installed, part):
     plane = {"hub": federation.hub, "site": federation.hospital}[part]
@@ -79,6 +81,7 @@ def test_helm_test_waits_for_the_check_and_prints_its_log(federation, installed,
         assert names(plane, f"/api/v1/namespaces/{installed}/pods?labelSelector=app.kubernetes.io/component=check")
 
 
+@pytest.mark.thorough
 def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation, installed):
     plane, kubectl = federation.hospital, kubectl_of(federation.hospital)
     kubectl(["label", "namespace", installed, "pod-security.kubernetes.io/enforce=restricted"])

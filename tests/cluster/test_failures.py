@@ -8,7 +8,7 @@ from hack.kube.waiting import wait_until
 
 from fedward_protocol.reasons import Reason, describe
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 
 @pytest.fixture

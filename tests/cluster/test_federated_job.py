@@ -41,6 +41,7 @@ def test_an_aggregator_has_its_network_policy_before_it_starts(running):
     assert "egress" not in policy["spec"]
 
 
+@pytest.mark.thorough
 def test_a_job_starts_from_the_model_of_an_earlier_one_once_that_has_ended(federation):
     north = federation.invite("north")
     federation.start_hub()
@@ -66,6 +67,7 @@ def test_a_job_starts_from_the_model_of_an_earlier_one_once_that_has_ended(feder
     assert json.loads(plan["data"]["plan.json"])["model"]["initial"] == "e" * 64
 
 
+@pytest.mark.thorough
 def test_both_operators_export_metrics_of_the_job(running):
     federation, north, hub, site = running
     labels = {"job_namespace": federation.namespace, "job_name": "brain"}
@@ -89,6 +91,7 @@ def test_both_operators_export_metrics_of_the_job(running):
     assert hub.metric("fedward_operator_authority_not_after_timestamp_seconds") > 0
 
 
+@pytest.mark.thorough
 def test_each_transition_has_one_event(running):
     federation, _, hub, _ = running
     path = f"/api/v1/namespaces/{federation.namespace}/events?fieldSelector=involvedObject.kind=FederatedJob"
@@ -127,6 +130,7 @@ def test_a_completed_job_is_kept_until_its_time_to_live_is_over(running):
     wait_until("the job is gone", lambda: names(federation.hub, path), is_it=lambda left: not left)
 
 
+@pytest.mark.thorough
 def test_a_failed_aggregator_fails_the_job_and_stops_its_trainers(running):
     federation, north, _, _ = running
     pod = the_pod(federation.hub, federation.namespace, "aggregator")
@@ -167,6 +171,7 @@ def test_a_suspended_job_stops_everywhere_and_resumes_as_another_attempt(running
     assert trainers == [f"{mirrored}-2"]
 
 
+@pytest.mark.thorough
 def test_the_model_of_a_suspended_job_can_be_read_without_its_aggregator(running, tmp_path):
     federation, *_ = running
     namespace = federation.namespace
@@ -206,6 +211,7 @@ def test_a_deleted_job_leaves_nothing_in_either_cluster(running):
         wait_until(f"nothing is left in {namespace}", lambda p=plane, n=namespace: not is_left(p, n))
 
 
+@pytest.mark.thorough
 def test_a_job_applied_again_waits_until_the_volume_of_the_deleted_one_is_gone(running):
     federation, north, _, _ = running
     claim = f"/api/v1/namespaces/{federation.namespace}/persistentvolumeclaims/brain-aggregator"
@@ -222,6 +228,7 @@ def test_a_job_applied_again_waits_until_the_volume_of_the_deleted_one_is_gone(r
     assert federation.hub.request("GET", claim)["metadata"]["uid"] != before
 
 
+@pytest.mark.thorough
 def test_a_job_waits_for_its_sites_and_starts_with_its_quorum(federation):
     sites = [federation.invite(name) for name in ("north", "south", "east")]
     federation.start_hub()
@@ -236,6 +243,7 @@ def test_a_job_waits_for_its_sites_and_starts_with_its_quorum(federation):
     assert sites[2] in degraded["message"]
 
 
+@pytest.mark.thorough
 def test_an_invalid_job_has_a_message_and_can_be_corrected(federation):
     north = federation.invite("north")
     federation.start_hub()
@@ -247,6 +255,7 @@ def test_an_invalid_job_has_a_message_and_can_be_corrected(federation):
     federation.wait_for("brain", "Running", "True")
 
 
+@pytest.mark.thorough
 def test_jobs_with_the_same_name_in_two_namespaces_are_independent(running):
     federation, north, hub, _ = running
     first, federation.namespace = federation.namespace, f"{federation.namespace}-two"
@@ -262,6 +271,7 @@ def test_jobs_with_the_same_name_in_two_namespaces_are_independent(running):
     assert jobs(federation.hub, first) == ["brain-aggregator-1"]
 
 
+@pytest.mark.thorough
 def test_a_job_has_a_site_job_for_each_of_71_sites(federation):
     sites = federation.register(*(f"site-{number}" for number in range(71)))
     federation.start_hub()
@@ -276,6 +286,7 @@ def test_a_job_has_a_site_job_for_each_of_71_sites(federation):
     assert len(federation.get("brain")["status"]["sites"]) == 71
 
 
+@pytest.mark.thorough
 def test_a_namespace_with_a_job_is_deleted_without_the_hub_and_the_next_hub_stops_the_trainers(running):
     federation, north, hub, _ = running
     hub.kill()

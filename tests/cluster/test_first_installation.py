@@ -78,6 +78,7 @@ def test_a_site_is_installed_with_its_policy_and_a_hub_beside_it(plane, binary):
     assert len(names(plane, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")) == 4
 
 
+@pytest.mark.thorough
 def test_sites_share_the_definitions_of_a_new_hub_unless_these_are_older(plane, tmp_path):
     plane.start_install_hook()
     # In place of the controller manager.

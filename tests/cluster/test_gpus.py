@@ -9,7 +9,7 @@ from hack.federation.operators import GROUP, POLICY, end_pod, make, the_pod
 from hack.kube.nodes import GPU, node
 from hack.kube.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 
 OFFERS = {

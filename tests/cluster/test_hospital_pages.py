@@ -23,7 +23,7 @@ from fedward_protocol.datasets.inspection import Inspection, Report, unpack_stat
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.site_events import LOG_BEGUN
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 JOINING = "how-to/hospital-admin.md"
 OPERATING = "how-to/operate-a-site.md"
@@ -99,7 +99,6 @@ def train(federation):
 
 
 # This comes before the tests of `north`, whose hub's operator would also answer this site's request.
-@pytest.mark.thorough
 def test_a_site_joins_with_its_token_in_a_secret_instead_of_the_values(hub_with_crds, tmp_path):
     with new_hospital(hub_with_crds, tmp_path) as hospital:
         invitation = prepare(hospital)
@@ -184,7 +183,6 @@ def test_every_addition_to_the_values_takes_effect(north, restored_values):
     assert allowed == {cidr for peer in values["networkPolicy"].values() for cidr in peer["cidrs"]}
 
 
-@pytest.mark.thorough
 def test_a_job_is_reviewed_approved_and_declined_and_the_exported_log_shows_it(north, liver):
     waiting, review, approve, decline = commands("how-to/approving.md", "Review, approve and decline jobs")
     assert "liver" in north.run(waiting)
@@ -209,7 +207,6 @@ def test_a_job_is_reviewed_approved_and_declined_and_the_exported_log_shows_it(n
         assert (north.folder / "audit" / name).is_file()
 
 
-@pytest.mark.thorough
 def test_a_policy_that_opens_trainers_is_found_and_each_remedy_lets_them_run(north, liver):
     (doctor,) = commands(PLATFORM, "Keep trainers isolated")
     (exclusion,) = map(yaml.safe_load, yaml_blocks(PLATFORM, "Exclude Fedward's pods from the policy"))
@@ -267,7 +264,6 @@ def test_a_completed_jobs_model_is_sent_again(north, liver):
     assert (plan["model"]["initial"], plan["rounds"]["count"]) == ("e" * 64, 0)
 
 
-@pytest.mark.thorough
 @pytest.mark.torch
 def test_a_kept_model_is_fetched_from_the_gateway_and_predicts(north):
     from safetensors.torch import save
@@ -289,7 +285,6 @@ def test_a_kept_model_is_fetched_from_the_gateway_and_predicts(north):
     assert trained_models.voxels(north.folder / "results/new.nii.gz").shape == image.shape
 
 
-@pytest.mark.thorough
 @pytest.mark.torch
 def test_both_checks_of_the_gpu_name_the_same_problem_where_there_is_none(north, monkeypatch):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "-1")

@@ -97,6 +97,7 @@ def test_an_inspection_is_repeated_on_request_and_a_failed_one_has_a_reason(conn
     assert after["basis"] != before["basis"]
 
 
+@pytest.mark.thorough
 def test_an_inspection_waits_for_a_running_trainer(connected):
     federation, north = connected
     inspector_of(federation, north, "brats")
@@ -113,6 +114,7 @@ def test_an_inspection_waits_for_a_running_trainer(connected):
     assert end_inspection(federation, north, "brats")["cases"] == 120
 
 
+@pytest.mark.thorough
 def test_a_slow_inspection_gets_a_claim_and_its_report_outlasts_a_killed_operator(federation):
     north = federation.invite("north", {**POLICY, "datasets": [{"name": "brats", "volume": SCANS}]})
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}

@@ -15,7 +15,7 @@ from hack.kube.waiting import PATIENCE_S
 from fedward_cli.cluster.fetch import reader_pod
 from fedward_operator.pods import restricted_container, restricted_pod
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 SINCE = "2026-03-01T12:00:00Z"
 

@@ -107,6 +107,7 @@ def test_a_site_renews_its_membership_until_it_is_revoked_and_is_not_invited_aga
     assert "fedward-invitation" not in names(inviting.hub, accounts)
 
 
+@pytest.mark.thorough
 def test_a_site_that_is_deleted_and_invited_again_while_the_operator_is_down_loses_its_token(inviting):
     north = Invitation(inviting, "north")
     assert north.request_certificate() == 201
@@ -130,6 +131,7 @@ def test_a_site_that_is_deleted_and_invited_again_while_the_operator_is_down_los
     assert [north.own_token(each)[0] for each in (token, standby)] == [401, 401]
 
 
+@pytest.mark.thorough
 def test_a_token_that_is_in_use_has_ended_when_its_site_has_been_readmitted(inviting):
     north = Invitation(inviting, "north")
     assert north.request_certificate() == 201
@@ -149,6 +151,7 @@ def expired(token):
     return ".".join([header, base64.urlsafe_b64encode(json.dumps(claims).encode()).decode(), signature])
 
 
+@pytest.mark.thorough
 def test_a_site_of_an_earlier_release_returns_after_its_short_token_has_expired(federation):
     north = federation.invite("north")
 
@@ -179,6 +182,7 @@ def test_a_site_of_an_earlier_release_returns_after_its_short_token_has_expired(
     wait_until("a heartbeat", lambda: names(federation.hub, leases))
 
 
+@pytest.mark.thorough
 async def test_a_site_keeps_renewing_its_token_while_the_hubs_operator_is_stopped_for_two_weeks(federation):
     north = federation.invite("north")
     federation.start_site(north).kill()
@@ -257,6 +261,7 @@ def test_a_site_is_approved_by_comparing_its_key(inviting):
     inviting.wait_for_connection(north.site)
 
 
+@pytest.mark.thorough
 def test_a_site_approved_with_kubectl_needs_another_approval_after_a_second_invitation(inviting, kubectl):
     north = Invitation(inviting, "north", "--approval", "manual")
     assert north.request_certificate() == 201
@@ -284,6 +289,7 @@ def test_a_request_that_changed_after_its_review_is_not_approved(inviting):
     assert north.conditions() == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -302,6 +308,7 @@ def test_an_error_is_written_only_to_stderr(federation, arguments, message):
     assert message in done.stderr
 
 
+@pytest.mark.thorough
 def test_a_certificate_has_the_lifetime_set_at_the_hub_and_is_renewed_repeatedly(federation):
     federation.start_hub(more=["--site-certificate-life=6s"])
     north = Invitation(federation, "north")
@@ -320,6 +327,7 @@ def test_a_certificate_has_the_lifetime_set_at_the_hub_and_is_renewed_repeatedly
     federation.wait_for_connection(north.site)
 
 
+@pytest.mark.thorough
 def test_a_hospital_joins_although_its_operator_crashes_after_any_write(inviting):
     north = Invitation(inviting, "north")
     operator, _ = north.start()
@@ -338,6 +346,7 @@ def test_a_hospital_joins_although_its_operator_crashes_after_any_write(inviting
     north.wait_for_revocation()
 
 
+@pytest.mark.thorough
 def test_a_renamed_hospital_joins_with_the_invitation_for_its_new_name(inviting):
     north, renamed = Invitation(inviting, "north"), Invitation(inviting, "renamed")
     operator, file = north.start()
@@ -349,6 +358,7 @@ def test_a_renamed_hospital_joins_with_the_invitation_for_its_new_name(inviting)
     inviting.wait_for_connection(renamed.site)
 
 
+@pytest.mark.thorough
 def test_a_hospital_rejoins_with_a_new_invitation_without_a_restart(inviting):
     north = Invitation(inviting, "north")
     _, file = north.start()

@@ -115,6 +115,7 @@ def test_every_change_of_the_values_takes_effect(site):
     assert site.terms() == (20, 8, []), "the policy that was kept does not outlast a new installation"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("site", ["helm3"], indirect=True)
 def test_an_upgrade_completes_an_installation_whose_kind_was_offered_too_late(site):
     # Another definition holds the kind's short name, which keeps the API server from offering the kind.
@@ -157,6 +158,7 @@ def test_a_change_that_version_0_3_lost_is_reported_and_an_upgrade_applies_it(si
     assert not site.differences()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("site", ["helm"], indirect=True)
 def test_helm_4_undoes_an_edit_of_a_field_in_the_values_only_when_forced(site):
     site.apply(STRICT)
@@ -168,6 +170,7 @@ def test_helm_4_undoes_an_edit_of_a_field_in_the_values_only_when_forced(site):
     assert site.terms() == (20, 8, [])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("site", ["helm3"], indirect=True)
 def test_the_policy_is_updated_in_place_if_flux_keeps_the_records_in_its_own_namespace(site, monkeypatch):
     # Helm's command cannot store records in another namespace. So it writes ConfigMaps, and the test copies the last.

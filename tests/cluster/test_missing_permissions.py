@@ -6,7 +6,7 @@ import pytest
 from hack.federation.commands import run_kubectl
 from hack.kube.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 

@@ -12,7 +12,7 @@ from fedward_cli.cluster.doctor import examine
 from fedward_cli.cluster.kubectl import apply
 from fedward_cli.cluster.prometheus import find_servers
 
-pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm() is None, reason=MISSING)]
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(helm() is None, reason=MISSING)]
 
 GROUP = "monitoring.coreos.com"
 PLURALS = {

@@ -9,7 +9,7 @@ from hack.kube.waiting import wait_until
 from tests.cluster.invitations import Invitation
 from tests.process.tinyproxy import MISSING, PASSWORD, PROGRAM, REFUSED, Tinyproxy
 
-pytestmark = [pytest.mark.cluster, pytest.mark.skipif(PROGRAM is None, reason=MISSING)]
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(PROGRAM is None, reason=MISSING)]
 
 
 @pytest.fixture

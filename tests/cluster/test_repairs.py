@@ -7,7 +7,7 @@ from hack.federation.commands import run_kubectl
 from hack.federation.operators import POLICY, end_pod, jobs, site_jobs, the_pod
 from hack.kube.waiting import wait_until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 
 def fresh_pods_of(pod):

@@ -19,7 +19,7 @@ from tests.cluster.invitations import Invitation
 
 from fedward_operator import naming
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough]
 
 NOWHERE = "127.0.0.1:0"
 SNAPSHOTS = "Restore from snapshots"
@@ -134,7 +134,6 @@ def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_fin
     wait_until("and its SiteJob", lambda: len(names(hospital, f"{GROUP}/namespaces/{north}/sitejobs")) == 2)
 
 
-@pytest.mark.thorough
 def test_a_restored_job_continues_on_a_claim_from_a_snapshot(running):
     federation, _, operator, _ = running
     namespace = federation.namespace

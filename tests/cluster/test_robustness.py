@@ -74,6 +74,7 @@ def lifecycle(federation, north, start_hub, start_site):
     return {key: labels for key, labels in made.items() if "brain" in key[2]}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("role", ["hub", "site"])
 def test_a_job_completes_although_its_operator_crashes_at_any_write(federation, role):
     """Each restarted operator crashes at the same write or a later one, until the job has ended."""
@@ -114,6 +115,7 @@ def restart_if_ended(federation, operator):
     return federation.restart(operator)
 
 
+@pytest.mark.thorough
 def test_a_restarted_operator_does_not_repeat_writes(running):
     federation, _, hub, site = running
     the_pod(federation.hub, federation.namespace, "aggregator")
@@ -128,6 +130,7 @@ def test_a_restarted_operator_does_not_repeat_writes(running):
     assert hub.metric("fedward_operator_api_calls_total", verb="delete") == 0
 
 
+@pytest.mark.thorough
 def test_operators_recover_from_an_outage_of_the_hubs_api_server(running):
     federation, north, hub, site = running
     federation.hub.stop_api_server()
@@ -152,6 +155,7 @@ def test_operators_recover_from_an_outage_of_the_hubs_api_server(running):
     assert site.process.poll() is None
 
 
+@pytest.mark.thorough
 def test_operators_recover_from_an_outage_of_a_hospitals_api_server(running):
     federation, north, _, site = running
     federation.hospital.stop_api_server()
@@ -167,6 +171,7 @@ def test_operators_recover_from_an_outage_of_a_hospitals_api_server(running):
     wait_until("no trainer", has_trainer, is_it=lambda left: not left)
 
 
+@pytest.mark.thorough
 def test_a_sites_operator_waits_for_its_api_server_when_it_starts_and_can_be_stopped_meanwhile(running):
     federation, north, _, site = running
 
@@ -188,6 +193,7 @@ def test_a_sites_operator_waits_for_its_api_server_when_it_starts_and_can_be_sto
     wait_until("no trainer", lambda: jobs(federation.hospital, north), is_it=lambda left: not left)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("end", "code"), [(Operator.kill, -signal.SIGKILL), (Operator.stop, 0)])
 def test_a_standby_takes_over(running, end, code):
     federation, _, hub, _ = running
@@ -201,6 +207,7 @@ def test_a_standby_takes_over(running, end, code):
     federation.wait_for("brain", "Suspended", "True")
 
 
+@pytest.mark.thorough
 def test_deleted_or_edited_children_are_restored(running):
     federation, north, _, _ = running
 
@@ -235,6 +242,7 @@ def test_deleted_or_edited_children_are_restored(running):
     check(f"{GROUP}/namespaces/fedward-site-{north}/sitejobs/{name}", suspend=True)
 
 
+@pytest.mark.thorough
 def test_a_deleted_site_stays_in_the_status_of_its_job(running):
     federation, north, hub, _ = running
     federation.hub.request("DELETE", f"{GROUP}/federatedsites/{north}")

@@ -11,7 +11,7 @@ from tests.cluster.conftest import control_plane
 from tests.cluster.hub_pages import INSTALLING, OPERATING, write_hub_values
 from tests.tutorials import add_values, commands, run, yaml_blocks
 
-pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
+pytestmark = [pytest.mark.cluster, pytest.mark.thorough, pytest.mark.skipif(helm.helm() is None, reason=helm.MISSING)]
 
 JOINING, RESTORING = "how-to/hospital-admin.md", "how-to/operate-a-site.md"
 MONITORING = "how-to/monitoring.md"

@@ -132,6 +132,7 @@ def test_a_hub_runs_jobs_only_in_its_research_namespaces(federation, release):
     assert (after["planDigest"], after["attempt"]) == (before["planDigest"], 1)
 
 
+@pytest.mark.thorough
 def test_a_hub_without_the_value_creates_no_namespace_and_helm_never_deletes_one(federation, release):
     def namespaces():
         found = federation.hub.request("GET", "/api/v1/namespaces")["items"]
@@ -169,6 +170,7 @@ def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_d
     assert release.may("create", "jobs", release.team)
 
 
+@pytest.mark.thorough
 def test_only_a_new_namespace_gets_a_pod_security_level_and_the_doctor_names_the_others(federation, release):
     old, new = f"{release.team}-old", f"{release.team}-new"
     kubectl = kubectl_of(federation.hub)

@@ -22,6 +22,7 @@ def wait_for_trainers(federation, site, *wanted):
     wait_until(f"{site} has trainers of {wanted}", trainers, is_it=lambda found: found == list(wanted))
 
 
+@pytest.mark.thorough
 def test_a_stalled_job_yields_its_slot_and_takes_it_back_when_it_can_advance(federation):
     north, south = federation.invite("north", ONE_SLOT), federation.invite("south", {**ONE_SLOT, "queue": "full"})
     federation.start_hub()

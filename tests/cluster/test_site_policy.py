@@ -88,6 +88,7 @@ def test_stricter_filters_restart_a_running_trainer(running):
     assert after["metadata"]["labels"]["fedward.io/trainer-digest"]
 
 
+@pytest.mark.thorough
 def test_a_job_waits_while_the_concurrency_limit_is_reached(federation):
     north = federation.start({**POLICY, "concurrency": 1})
     wait_until("a trainer", lambda: jobs(federation.hospital, north))
@@ -97,6 +98,7 @@ def test_a_job_waits_while_the_concurrency_limit_is_reached(federation):
     federation.wait_for_site("second", state="Training")
 
 
+@pytest.mark.thorough
 def test_two_jobs_that_two_hospitals_approve_in_opposite_order_run_one_after_the_other(federation):
     hospital = federation.hospital
     sites = [federation.invite(name, {**POLICY, "approval": "manual", "concurrency": 1}) for name in ("north", "south")]
@@ -128,6 +130,7 @@ def test_two_jobs_that_two_hospitals_approve_in_opposite_order_run_one_after_the
     wait_until("a has both hospitals", trainers, is_it=lambda found: found.count("a") == 2)
 
 
+@pytest.mark.thorough
 def test_the_doctor_warns_of_a_shortened_token(federation):
     north = federation.invite("north", POLICY)
     federation.start_site(north, token_days=1)

@@ -18,6 +18,7 @@ from tests.cluster.conftest import control_plane
 
 pytestmark = [
     pytest.mark.cluster,
+    pytest.mark.thorough,
     pytest.mark.skipif(helm() is None, reason=MISSING),
     pytest.mark.skipif(os.geteuid() != 0, reason="installs as root"),
 ]

@@ -42,6 +42,7 @@ def test_a_completed_job_is_logged_from_its_volume_behind_a_network_policy(feder
     federation.wait_for("brain", "Completed", "True")
 
 
+@pytest.mark.thorough
 def test_a_failed_job_is_logged_with_its_reason(federation):
     ended(federation, 3, "QuorumLost: too few sites are left to reach the quorum")
     wait_until("a tracker", lambda: trackers(federation))
@@ -53,6 +54,7 @@ def test_a_failed_job_is_logged_with_its_reason(federation):
     assert "too few sites are left" in status["message"]
 
 
+@pytest.mark.thorough
 def test_a_hub_without_trackers_is_reported(federation):
     ended(federation, more=())
 

@@ -201,7 +201,8 @@ def test_the_readmes_job_names_each_obstacle_until_a_usual_gpu_machine_runs_it(c
     assert (trainer["nodeName"], trainer["containers"][0]["resources"]["limits"][GPU]) == (usual, "1")
 
 
-@pytest.mark.parametrize("has_gpus", [True, pytest.param(False, marks=pytest.mark.thorough)])
+@pytest.mark.thorough
+@pytest.mark.parametrize("has_gpus", [True, False])
 def test_a_job_without_a_gpu_runs_on_the_policys_nodes(cluster, has_gpus):
     nodes = {"nodeSelector": {"pool": "research"}, "tolerations": [{"key": "research", "operator": "Exists"}]}
     cluster.federation.change_policy(cluster.site, **({"gpus": nodes} if has_gpus else {"gpus": None, **nodes}))
@@ -212,6 +213,7 @@ def test_a_job_without_a_gpu_runs_on_the_policys_nodes(cluster, has_gpus):
     assert cluster.running("trainer", name)["spec"]["nodeName"] == chosen
 
 
+@pytest.mark.thorough
 def test_a_second_trainer_reports_the_disk_that_the_first_has_on_another_node(cluster):
     cluster.federation.change_policy(cluster.site, concurrency=2)
     for _ in range(2):
@@ -224,6 +226,7 @@ def test_a_second_trainer_reports_the_disk_that_the_first_has_on_another_node(cl
     cluster.federation.wait_for_site("two", state="Training")
 
 
+@pytest.mark.thorough
 def test_a_continued_job_releases_the_earlier_disk_and_outlives_it(cluster):
     federation = cluster.federation
     cluster.submit("base")

@@ -14,7 +14,7 @@ from tests.unit.cli.scans import write_site
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_closed, read_result
 
-pytestmark = [pytest.mark.extended, pytest.mark.torch]
+pytestmark = [pytest.mark.thorough, pytest.mark.torch]
 
 ROOT = Path(__file__).parents[2]
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
@@ -36,7 +36,6 @@ def output_of(command, machine):
 
 
 @pytest.mark.timeout(1800)
-@pytest.mark.thorough
 def test_the_gpu_tests_pass_on_a_card_without_bfloat16(machine_with, tmp_path):
     machine = machine_with(WITHOUT_BFLOAT16, WITH_BFLOAT16) | {"FEDWARD_TEST_GPU": "1"}
     options = ["-q", "-rfEs", "--disable-warnings", "-p", "no:cacheprovider", f"--basetemp={tmp_path}"]

@@ -163,7 +163,7 @@ def test_a_changed_variant_is_refused_and_the_table_stays(study):
     assert (study.folder / "out/scores.csv").read_bytes() == table
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.torch
 @pytest.mark.usefixtures("segmentation_server")
 def test_baselines_have_the_dice_of_their_predicted_files(tmp_path):
@@ -189,7 +189,7 @@ def test_baselines_have_the_dice_of_their_predicted_files(tmp_path):
     assert released.central.sites.keys() == released.local.keys() == BRIGHTNESS.keys()
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.torch
 @pytest.mark.usefixtures("classification_server")
 def test_classifiers_are_compared_by_their_auc_from_python(tmp_path):

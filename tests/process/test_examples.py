@@ -56,7 +56,7 @@ def header_commands(example: str) -> list[str]:
         ("spleen.yaml", "dice"),
     ],
 )
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_the_commands_in_an_examples_header_work(tmp_path, example, metric):
     *prepare, federate = header_commands(example)
     for command in prepare:
@@ -83,7 +83,7 @@ def write_site(root: Path, scans: str, masks: str, labels: dict[str, int], seed:
     (root / "dataset.json").write_text(json.dumps(described))
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_an_own_network_learns_at_hospitals_with_other_layouts_and_label_numbers(tmp_path):
     write_site(tmp_path / "data/north", "images/{}.png", "masks/{}.png", {"liver": 1, "spleen": 2}, 0)
     write_site(tmp_path / "data/south", "imagesTr/{}_0000.png", "labelsTr/{}.png", {"liver": 6, "spleen": 1}, 1)
@@ -94,7 +94,7 @@ def test_an_own_network_learns_at_hospitals_with_other_layouts_and_label_numbers
     assert "own-network" in run("fedward audit patient P105 --from out --only north", tmp_path)
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_scaffold_finds_the_optimum_that_fedavg_misses(tmp_path):
     prepare, federate = header_commands("scaffold/train.py")
     run(prepare, tmp_path)
@@ -127,7 +127,7 @@ def write_organs(root: Path, diagnoses: list[str], seed: int) -> None:
     (root / "labels.csv").write_text("\n".join(rows))
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_measurements_of_a_segmentation_classify_volumes_at_hospitals_that_lack_classes(tmp_path, monkeypatch):
     write_organs(tmp_path / "data/north", ["normal", "large"] * 3, 0)
     write_organs(tmp_path / "data/south", ["normal", "shrinking"] * 3, 1)
@@ -154,7 +154,6 @@ def check_completed(out: Path, metric: str) -> None:
     assert all(metric in site.metrics for site in result.sites)
 
 
-@pytest.mark.extended
 @pytest.mark.thorough
 def test_the_nnunet_example_ends_with_a_model_that_nnunet_predicts_with(tmp_path):
     *prepare, federate, export, predict = header_commands("nnunet/train.py")
@@ -186,7 +185,7 @@ def without_documented_changes(script: str) -> str:
     return script
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_the_documented_changes_turn_a_standalone_script_into_the_example(tmp_path):
     script = (ROOT / "examples/classification/train.py").read_text()
     (tmp_path / "train.py").write_text(without_documented_changes(script))
@@ -194,7 +193,7 @@ def test_the_documented_changes_turn_a_standalone_script_into_the_example(tmp_pa
     assert "epoch 10: accuracy" in run("python train.py data/north", tmp_path)
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_the_private_example_reports_its_epsilon(tmp_path):
     prepare, federate = header_commands("classification/private.py")
     run(prepare, tmp_path)

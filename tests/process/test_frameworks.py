@@ -12,7 +12,7 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
 from fedward_protocol.files import write_file
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.thorough, pytest.mark.timeout(900)]
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 FRAMEWORKS = (

@@ -9,7 +9,7 @@ from tests.unit.imaging.survey.sites import NAMES, ct, describe, liver, save
 
 from fedward_cli.records import read_result
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.thorough]
 SHORT = ("--effort=quick", "--rounds=1", "--set=training.localSteps=4", "--set=model.network.name=DynUNet")
 
 

@@ -16,7 +16,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.records import read_result
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.thorough]
 
 
 @pytest.fixture(autouse=True)

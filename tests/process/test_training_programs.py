@@ -254,7 +254,7 @@ async def test_a_program_for_several_gpus_has_a_rank_at_a_site_with_one(tmp_path
 
 @pytest.mark.torch
 @pytest.mark.usefixtures("forked_with_torch")
-@pytest.mark.extended
+@pytest.mark.thorough
 async def test_fedprox_reduces_drift_between_heterogeneous_sites(tmp_path):
     losses = []
     for weight in (0.0, 1.0):

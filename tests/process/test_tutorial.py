@@ -59,6 +59,7 @@ def test_the_first_tutorial_leads_to_a_mask_for_each_new_picture(tmp_path):
     assert len(list(tmp_path.glob("out/masks/*.png"))) == 4
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("segmentation_server")
 def test_the_mri_tutorial_leads_to_a_label_map_for_both_cases_of_each_test_patient(tmp_path):
     write_decathlon(tmp_path / "download/Task04_Hippocampus", 24)
@@ -73,6 +74,7 @@ def test_the_mri_tutorial_leads_to_a_label_map_for_both_cases_of_each_test_patie
     assert {nibabel.load(path).shape for path in maps} == {(16, 16, 16)}
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("classification_server")
 def test_the_classification_tutorial_leads_to_a_class_for_each_new_picture(tmp_path):
     published_backbone()

@@ -126,7 +126,7 @@ def test_an_optimised_python_is_preferred_unless_another_is_named(prefix, option
     assert f"<{chosen}>" in make(f"PYTHON={named}", fails=True)
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_the_set_up_repairs_itself_and_keeps_the_chosen_torch(make, tmp_path):
     venv = tmp_path / ".venv"
 

@@ -129,7 +129,7 @@ def brats2023(root):
             save(root / case / f"{case}-{name}.nii.gz", values)
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.parametrize(("write", "values"), [(task01, [1, 2, 3]), (brats2023, [2, 1, 3])])
 def test_thirteen_sites_learn_the_nested_regions(tmp_path, write, values):
     write(tmp_path / "source")

@@ -78,7 +78,7 @@ def test_a_transposed_picture_gives_the_mask_of_predict(export, tmp_path):
     assert "transposed" in (bundle / "README.md").read_text()
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("network", "patch"),
     [
@@ -101,9 +101,9 @@ def test_a_network_for_volumes_gives_the_logits_of_pytorch(network, patch, expor
     ("patch", "trained_blocks"),
     [
         ([28, 14], 1),
-        pytest.param([48, 32], "all of a MobileNet", marks=pytest.mark.extended),
-        pytest.param([28, 14, 30], 1, marks=pytest.mark.extended),
-        pytest.param([28, 14, 30], 0, marks=pytest.mark.extended),
+        pytest.param([48, 32], "all of a MobileNet", marks=pytest.mark.thorough),
+        pytest.param([28, 14, 30], 1, marks=pytest.mark.thorough),
+        pytest.param([28, 14, 30], 0, marks=pytest.mark.thorough),
     ],
 )
 def test_a_classifier_gives_the_probabilities_of_predict(patch, trained_blocks, export, tmp_path):

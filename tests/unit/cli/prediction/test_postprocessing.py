@@ -37,8 +37,8 @@ def write_lesions(root, second_is_lesion):
 @pytest.mark.parametrize(
     ("network", "depth", "activation", "second_is_lesion"),
     [
-        pytest.param(RESNET, 1, "softmax", False, marks=pytest.mark.extended),
-        pytest.param(MOBILENET, 1, "softmax", False, marks=pytest.mark.extended),
+        pytest.param(RESNET, 1, "softmax", False, marks=pytest.mark.thorough),
+        pytest.param(MOBILENET, 1, "softmax", False, marks=pytest.mark.thorough),
         (UNET, 4, "sigmoid", False),
         (UNET, 4, "softmax", True),
     ],

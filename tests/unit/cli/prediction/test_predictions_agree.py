@@ -68,8 +68,8 @@ def masks_of(labels):
     ("activation", "channels", "spacing"),
     [
         ("softmax", ("T2",), [1.8, 1.3, 1.6]),
-        pytest.param("sigmoid", ("CT", "PET"), [1.8, 1.3, 1.6], marks=pytest.mark.extended),
-        pytest.param("softmax", ("CT",), None, marks=pytest.mark.extended),
+        pytest.param("sigmoid", ("CT", "PET"), [1.8, 1.3, 1.6], marks=pytest.mark.thorough),
+        pytest.param("softmax", ("CT",), None, marks=pytest.mark.thorough),
     ],
 )
 def test_volumes(activation, channels, spacing, tmp_path):
@@ -104,8 +104,8 @@ def test_volumes(activation, channels, spacing, tmp_path):
     ("channels", "grid"),
     [
         (("red", "green", "blue"), {"spacing": [1.2, 0.8]}),
-        pytest.param(("xray",), {}, marks=pytest.mark.extended),
-        pytest.param(("xray",), {"resize": True}, marks=pytest.mark.extended),
+        pytest.param(("xray",), {}, marks=pytest.mark.thorough),
+        pytest.param(("xray",), {"resize": True}, marks=pytest.mark.thorough),
         (("xray",), {"resize": True, "pictureSize": [36, 24]}),
     ],
 )

@@ -61,7 +61,7 @@ def mobilenet():
     return mobilenet_plan(patch=[96, 64], localSteps=12, batchSize=8, optimizer={"name": "Muon", "lr": 1e-3}), 2
 
 
-@pytest.fixture(scope="module", params=[linear, mobilenet, pytest.param(tuned, marks=pytest.mark.extended)])
+@pytest.fixture(scope="module", params=[linear, mobilenet, pytest.param(tuned, marks=pytest.mark.thorough)])
 def trained(request, tmp_path_factory):
     plan, rounds = request.param()
     root = tmp_path_factory.mktemp("marks")

@@ -47,7 +47,7 @@ def test_only_the_head_leaves_and_the_rounds_spend_the_jobs_epsilon(tmp_path):
     assert last["head.weight"][1:].std() == pytest.approx(6 * ROUNDS / 1.666 / 5, rel=0.15)
 
 
-@pytest.mark.extended
+@pytest.mark.thorough
 def test_it_learns_two_organs_and_its_bundle_predicts_alike_without_a_download(tmp_path, monkeypatch):
     import torch
 
