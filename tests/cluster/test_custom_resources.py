@@ -106,6 +106,8 @@ def test_every_document_of_the_example_is_accepted_and_stored_unchanged(apply, k
         (JOB, {"spec.aggregation": {"algorithm": "FedFoo"}}, "Unsupported value"),
         (JOB, {"spec.aggregation": {"algorithm": "FedAvg", "trim": 0.2}}, "trim goes with algorithm TrimmedMean"),
         (JOB, {"spec.aggregation": {"algorithm": "NormClippedMean"}}, "needs maxNorm"),
+        (JOB, {"spec.aggregation": {"serverMomentum": 0.6}}, "serverMomentum goes with algorithm FedAvgM"),
+        (JOB, {"spec.model": {"auto": {}}, "spec.aggregation": {"trim": 0.2}}, "trim goes with algorithm TrimmedMean"),
         (JOB, {"spec.tracking": {"mlflow": {"uri": "mlflow.example.org"}}}, "spec.tracking.mlflow.uri"),
         (
             JOB,

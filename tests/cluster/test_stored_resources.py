@@ -179,6 +179,30 @@ def test_an_automatic_job_gets_no_encoding_and_may_lose_the_one_that_earlier_rel
     run(["replace", "-f", "-"], json.dumps(exact))  # as a dump of such a release does
 
 
+def test_an_automatic_job_gets_no_algorithm_and_no_name_of_a_network(run):
+    rule = {"secure": True, "serverMomentum": 0.6}
+    network = {"args": {"logit_scale": 4}}
+    job = changed(AUTOMATIC, {"metadata.name": "partial", "spec.aggregation": rule, "spec.model.network": network})
+
+    stored = json.loads(run(["apply", "-f", "-", "-o", "json"], json.dumps(job)))["spec"]
+
+    assert (stored["aggregation"], stored["model"]["network"]) == (rule, network)
+
+
+@pytest.mark.parametrize("original", [JOB, AUTOMATIC], ids=["explicit", "automatic"])
+def test_a_planned_job_may_lose_the_algorithm_that_earlier_releases_stored(run, original):
+    name = f"secure-{original['metadata']['name']}"
+    job = changed(original, {"metadata.name": name, "spec.aggregation.secure": True})
+    run(["create", "-f", "-"], json.dumps(changed(job, {"spec.aggregation.algorithm": "FedAvg"})))
+    write_status(run, "fjob", name, planDigest="a" * 64)
+
+    run(["replace", "-f", "-"], json.dumps(job))
+
+    for field, value in {"secure": None, "algorithm": "FedAdam" if original is JOB else "FedAvg"}.items():
+        with pytest.raises(ClusterError, match="immutable"):
+            run(["replace", "-f", "-"], json.dumps(changed(job, {f"spec.aggregation.{field}": value})))
+
+
 def documents_of(version):
     """Return a job, a policy and a SiteJob, with fields that a version has added."""
     training = {"augmentation": {"rotation": 10}, "differentialPrivacy": {"targetEpsilon": 8}}

@@ -91,7 +91,7 @@ def configure_job(
     limited = _within_gpu_memory(job.job, cards, nsites)
     initial = _slice_network_in(job.weights) if job.earlier is None else None
     starts_from_fallback = initial is FALLBACK_SLICE_NETWORK  # the rules then name it, and choose its head
-    if initial and not starts_from_fallback and limited.spec.model.network is None:
+    if initial and not starts_from_fallback and not _sets_in_network(limited, "name"):
         limited = _with_network(limited, initial.name)
     refuses_profiles = any(job.policies[site].spec.privacy.allow_profiles is False for site in found.statistics)
     obstacles = [_NO_PROFILES] if refuses_profiles else []
@@ -114,7 +114,13 @@ def configure_job(
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
-    chosen = Configuration(given=given, spec=_planned_fields(explicit), choices=recorded, lacks_weights=lacks_weights)
+    chosen = Configuration(
+        given=given,
+        spec=_planned_fields(explicit),
+        choices=recorded,
+        lacks_weights=lacks_weights,
+        is_given_exactly=True,
+    )
     completed = _completed(job, chosen, found)
     return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)
 
@@ -227,9 +233,14 @@ def _slice_network_in(weights: Path | None) -> BuiltInNetwork | None:
     return network_with_tensors(tensors)
 
 
+def _sets_in_network(job: FederatedJob, *fields: str) -> bool:
+    """Return whether the user has set one of these fields of `model.network`."""
+    return any(field in _fields(job)["model"].get("network", {}) for field in fields)
+
+
 def _with_network(job: FederatedJob, name: str) -> FederatedJob:
     spec = _fields(job)
-    spec["model"]["network"] = {"name": name}
+    spec["model"].setdefault("network", {})["name"] = name
     return job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
 
 
@@ -251,7 +262,7 @@ def _missing_weights(
         InputError: The weights are unavailable, and the network cannot be trained without them.
     """
     network = explicit.spec.model.network
-    if given.spec.model.network or not (network and network.pretrained):
+    if _sets_in_network(given, "name", "pretrained") or not (network and network.pretrained):
         return None
     if explicit.spec.model.initial and network.row.slices:  # its encoder is among those weights
         return None
@@ -278,6 +289,8 @@ def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
     if stored is None:
         return None
     given = _planned_fields(job.job)
+    if "aggregation" in given and not stored.is_given_exactly:
+        given["aggregation"].setdefault("algorithm", "FedAvg")
     count = job.job.spec.rounds.count
     if stored.given != given and count and read_closed(out):
         stored = Configuration(
@@ -285,6 +298,7 @@ def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
             spec=_with_rounds(stored.spec, count),
             choices=tuple(each for each in stored.choices if each.field != "rounds.count"),
             lacks_weights=stored.lacks_weights,
+            is_given_exactly=stored.is_given_exactly,
         )
     try:
         return _completed(job, stored, None) if stored.given == given else None

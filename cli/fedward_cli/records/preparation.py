@@ -67,6 +67,8 @@ class Configuration(Record):
     choices: tuple[Choice, ...]
     lacks_weights: bool = Field(default=False, exclude_if=lambda value: not value)
     """Whether the network is a weaker one, because the pretrained weights were not available."""
+    is_given_exactly: bool = Field(default=False, exclude_if=lambda value: not value)
+    """False for a run of 0.8 or earlier, in whose `given` the algorithm FedAvg may be only the default."""
 
 
 def read_warnings(out: Path) -> tuple[DataWarning, ...]:

@@ -31,6 +31,7 @@ from fedward_operator.api.job import (
     SiteJobSpec,
     SiteJobStatus,
 )
+from fedward_operator.api.job.spec import MOMENTUM_FIELDS
 from fedward_operator.api.policy import (
     MIG_RESOURCES,
     MOST_WITH_STATISTICS,
@@ -41,10 +42,12 @@ from fedward_operator.api.policy import (
 )
 from fedward_operator.api.schemas import Schema, structural
 from fedward_operator.api.site import FederatedSiteSpec, FederatedSiteStatus
+from fedward_protocol.plan import FedAvg
 
 __all__ = ["CustomResource", "KINDS", "Schema", "definition", "structural"]
 
 
+_AGGREGATION = "spec.aggregation"
 _ENCODING = "spec.transport.encoding"
 _CONFIGURED = (
     "spec.model.network.name",
@@ -52,7 +55,7 @@ _CONFIGURED = (
     "spec.training",
     "spec.rounds.deadline",
     "spec.evaluation",
-    "spec.aggregation",
+    _AGGREGATION,
     _ENCODING,
 )
 """The fields that `model.auto` may choose.
@@ -143,7 +146,7 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
         return "true"
     new = f"self.{path}"
     old = f"oldSelf.{path}"
-    equal = f"{new} == {old}"
+    equal = _same_aggregation(schema) if path == _AGGREGATION else f"{new} == {old}"
     if _overlaps(path, (*undefaulted, *deprecated.IGNORED)) and _is_section(schema):
         equal = " && ".join(_same(each, f"{path}.{name}", undefaulted) for name, each in schema["properties"].items())
     elif _overlaps(path, undefaulted) and "default" in schema:
@@ -155,12 +158,45 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
     return f"(has({new}) == has({old}) && (!has({new}) || {equal}))"
 
 
+def _same_aggregation(schema: Schema) -> str:
+    """Return a CEL expression that is true if the old and the new job, which both have an `aggregation`, agree in it.
+
+    Up to 0.8 the API server stored the default algorithm, so a job may lose it. An automatic job may not gain it,
+    because its plan can have another one.
+    """
+    new = f"self.{_AGGREGATION}.algorithm"
+    old = f"oldSelf.{_AGGREGATION}.algorithm"
+    default = json.dumps(schema["default"]["algorithm"])
+    is_default = f"(has({new}) ? !has(self.spec.model.auto) && {new} == {default} : {old} == {default})"
+    algorithm = f"(has({new}) == has({old}) ? !has({new}) || {new} == {old} : {is_default})"
+    fields = schema["properties"]
+    others = (_same(fields[name], f"{_AGGREGATION}.{name}", ()) for name in fields if name != "algorithm")
+    return " && ".join((algorithm, *others))
+
+
+def _rules_without_algorithm() -> dict[str, str]:
+    """Return the CEL rules of a job's spec, by message, for an `aggregation` that names no algorithm.
+
+    It may have the fields of FedAvg, and in an automatic job also those of FedAvgM.
+    """
+    schema = structural(FederatedJobSpec)["properties"]["aggregation"]
+    messages = [each["message"] for each in schema["x-kubernetes-validations"]]
+    rules = {}
+    for name in sorted(schema["properties"].keys() - structural(FedAvg)["properties"].keys()):
+        message = next(each for each in messages if each.startswith(f"{name} "))
+        rule = f"!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.{name})"
+        rules[f"aggregation.{message}"] = f"has(self.model.auto) || {rule}" if name in MOMENTUM_FIELDS else rule
+    return rules
+
+
 def _is_default(schema: Schema, field: str) -> str:
     default = schema["default"]
     if "properties" not in schema:
         return f"{field} == {json.dumps(default)}"
     return " && ".join(
-        f"{field}.{name} == {json.dumps(default[name])}" if name in default else f"!has({field}.{name})"
+        f"(!has({field}.{name}) || {field}.{name} == {json.dumps(default[name])})"
+        if name in default
+        else f"!has({field}.{name})"
         for name in schema["properties"]
     )
 
@@ -200,6 +236,7 @@ KINDS = (
                 NO_PRIVATE_BUNDLES: (
                     "!has(self.model.bundle) || !has(self.training) || !has(self.training.differentialPrivacy)"
                 ),
+                **_rules_without_algorithm(),
             },
             "spec.training.differentialPrivacy": _one_of("noiseMultiplier", "targetEpsilon"),
             "spec.model": {

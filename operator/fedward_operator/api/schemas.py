@@ -120,12 +120,13 @@ def _united(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> Schema
             for key in [key for key, value in properties[name].items() if bounded[key] != value]:
                 if key not in ("type", "description"):
                     del properties[name][key]
-    return {
-        "type": "object",
-        "properties": properties,
-        **({} if "default" in properties[tag] else {"required": [tag]}),
-        "x-kubernetes-validations": list(_variant_rules(tag, variants)),
-    }
+    rules = list(_variant_rules(tag, variants))
+    if "default" not in properties[tag]:
+        return {"type": "object", "properties": properties, "required": [tag], "x-kubernetes-validations": rules}
+    # The operator applies the default, so the resource's own rules must say which fields need the tag.
+    del properties[tag]["default"]
+    rules = [each | {"rule": f"!has(self.{tag}) || {each['rule']}"} for each in rules]
+    return {"type": "object", "properties": properties, "x-kubernetes-validations": rules}
 
 
 def _variant_rules(tag: str, variants: Mapping[str, Schema]) -> Iterator[Schema]:

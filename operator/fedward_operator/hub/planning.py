@@ -142,6 +142,8 @@ def configured(
             starts_from_resnet=starts_from_resnet,
             kept=inherited.kept,
         )
+        if "aggregation" in made.spec:  # where no rule has chosen an algorithm, the given fields imply it
+            made.spec["aggregation"].setdefault("algorithm", job.spec.aggregation.algorithm)
         spec = FederatedJobSpec.model_validate(made.spec)
     except ConfigurationError as error:
         raise UnresolvableError(FieldError(("spec", "model", "auto"), str(error))) from error

@@ -47,6 +47,7 @@ class Requirement:
         is_used: Returns whether a value of `field`, which is not None, needs the capability.
         only_to_train: Whether a job that only evaluates can do without the capability.
         network: The network that the capability stands for.
+        only_with: The path of a switch without which `field` does not need the capability.
     """
 
     since: Release
@@ -56,6 +57,7 @@ class Requirement:
     is_used: Callable[[Any], bool] = lambda _: True
     only_to_train: bool = False
     network: BuiltInNetwork | None = None
+    only_with: str | None = None
 
 
 _OF_NETWORKS = {
@@ -115,6 +117,14 @@ class Capability(Enum):
 
     VALIDATION_SAMPLE = Requirement((0, 8), Provider.BOTH, "a sample for validation", "evaluation.sampleFraction")
     LABEL_CHECK_SAMPLE = Requirement((0, 8), Provider.BOTH, "a limit on its label check", "evaluation.labelCheckCases")
+
+    SECURE_WEIGHT_EXPONENT = Requirement(
+        (0, 9),
+        Provider.BOTH,
+        "an exponent on the weights of secure aggregation",
+        "aggregation.weightExponent",
+        only_with="aggregation.secure",
+    )
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""
@@ -212,6 +222,8 @@ def with_older_sites(capabilities: Capabilities, *, of_0_2: bool, of_0_3: bool) 
 
 def _is_needed(row: Requirement, spec: Mapping[str, Any]) -> bool:
     if row.field is None or (row.only_to_train and read_field(spec, "rounds.count") == 0):
+        return False
+    if row.only_with is not None and not read_field(spec, row.only_with):
         return False
     value = read_field(spec, row.field)
     return value is not None and row.is_used(value)

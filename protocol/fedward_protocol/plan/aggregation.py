@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
 from pydantic import (
     BeforeValidator,
@@ -33,9 +33,14 @@ class _Rule(Frozen):
         """Whether the hub receives only the sum of the updates."""
         return False
 
+    @property
+    def exponent(self) -> float:
+        """The power to which a site's training cases are raised to give its weight."""
+        return 1
+
     def weight_of(self, samples: float) -> float:
         """Return the weight of an update with this many training cases behind it, for a rule that uses weights."""
-        return float(samples)
+        return math.pow(samples, self.exponent)
 
     @property
     def fewest_updates(self) -> int:
@@ -59,24 +64,16 @@ class _WeightedMean(_Rule):
                 ge=0,
                 le=2,
                 description="A site counts with its training cases to this power, or 1 if left out. More than 1 lowers "
-                "the privacy noise of unequal sites, and favours the large ones. Not with secure",
+                "the privacy noise of unequal sites, and favours the large ones",
             ),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
 
-    @model_validator(mode="after")
-    def _sites_weight_secure_sums(self) -> Self:
-        if self.secure and self.weight_exponent is not None:
-            raise ValueError(
-                "secure aggregation weights sites by their cases; remove weightExponent, or secure. If the job was "
-                "written by --save, save it again with --set aggregation.secure=true, so that its other settings fit"
-            )
-        return self
-
-    def weight_of(self, samples: float) -> float:
-        """Return the weight of an update with this many training cases behind it."""
-        return math.pow(samples, 1 if self.weight_exponent is None else self.weight_exponent)
+    @property
+    def exponent(self) -> float:
+        """The power to which a site's training cases are raised to give its weight."""
+        return 1 if self.weight_exponent is None else self.weight_exponent
 
     @property
     def is_secure(self) -> bool:

@@ -39,7 +39,6 @@ def conflicts(plan: Plan) -> Iterator[str]:
     shared = settings_of(plan)
     if shared is None:
         return
-    training = plan.training
     if not plan.model.sums_all_patients:
         yield (
             f"shared noise covers only the built-in classification task and the network {DEFAULT_PROBE.name}, which "
@@ -56,10 +55,18 @@ def conflicts(plan: Plan) -> Iterator[str]:
         yield f"of {sites} sites at most {sites - 1} can collude; lower colludingSites"
     elif plan.rounds.quorum < fewest:
         yield f"if {colluding} of {sites} sites may collude, shared noise needs a rounds.quorum of {fewest} or more"
+    yield from _changes_of_parts(plan)
+
+
+def _changes_of_parts(plan: Plan) -> Iterator[str]:
+    """Yield a message for each setting with which a site's part of the noise would not reach the sum unchanged."""
+    training = plan.training
     if (training.local_steps or 1) > 1:
         yield "shared noise covers one step a round; remove training.localSteps"
     if training.optimizer.schedule != "constant":
         yield "rounding would remove shared noise at a small learning rate; remove training.optimizer.schedule"
+    if plan.aggregation.exponent != 1:
+        yield "other weights would shrink some sites' parts of the shared noise; remove aggregation.weightExponent"
     if plan.privacy.filters:
         yield "filters could remove a site's part of the shared noise; remove privacy.filters"
     if plan.model.local:

@@ -59,7 +59,7 @@ def test_defaults_are_written_as_users_write_them():
 def test_a_union_validates_which_fields_its_variants_have():
     rule = schema_of(KINDS[0])["properties"]["spec"]["properties"]["aggregation"]
     assert rule["properties"]["algorithm"]["enum"] == sorted(rule["properties"]["algorithm"]["enum"])
-    assert (rule["properties"]["algorithm"]["default"], "required" in rule) == ("FedAvg", False)
+    assert ("default" in rule["properties"]["algorithm"], "required" in rule) == (False, False)
     rules = {each["message"] for each in rule["x-kubernetes-validations"]}
     assert {"byzantine goes with algorithm Krum only", "algorithm NormClippedMean needs maxNorm"} <= rules
 

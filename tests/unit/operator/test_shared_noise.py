@@ -31,6 +31,7 @@ def shared_plan(colluding=1, noise=None, training=None, **changes):
     [
         ({"model": {"network": {}}, "data": {"dataset": "scans"}}, "only the built-in classification"),
         ({"aggregation": {"secure": False}}, "set aggregation.secure"),
+        ({"aggregation": {"secure": True, "weightExponent": 0.5}}, "remove aggregation.weightExponent"),
         ({"colluding": 5}, "at most 4 can collude"),
         ({"colluding": 3, "rounds": {"count": 1, "quorum": 4}}, "quorum of 5"),
         ({"training": {"localSteps": 2}}, "one step"),

@@ -802,7 +802,6 @@ spec:
                     - NormClippedMean
                     - TrimmedMean
                     description: Which of them
-                    default: FedAvg
                   secure:
                     type: boolean
                     description: 'Secure aggregation (Bonawitz et al., 2017): the hub receives only the sum of the updates'
@@ -811,7 +810,7 @@ spec:
                     minimum: 0
                     maximum: 2
                     description: A site counts with its training cases to this power, or 1 if left out. More than 1 lowers
-                      the privacy noise of unequal sites, and favours the large ones. Not with secure
+                      the privacy noise of unequal sites, and favours the large ones
                   serverLearningRate:
                     type: number
                     maximum: 10
@@ -870,31 +869,34 @@ spec:
                     exclusiveMaximum: true
                     description: The share of sites cut off at each end, rounded down
                 x-kubernetes-validations:
-                - rule: '!has(self.beta1) || self.algorithm in [''FedAdam'', ''FedYogi'']'
+                - rule: '!has(self.algorithm) || !has(self.beta1) || self.algorithm in [''FedAdam'', ''FedYogi'']'
                   message: beta1 goes with algorithm FedAdam or FedYogi only
-                - rule: '!has(self.beta2) || self.algorithm in [''FedAdam'', ''FedYogi'']'
+                - rule: '!has(self.algorithm) || !has(self.beta2) || self.algorithm in [''FedAdam'', ''FedYogi'']'
                   message: beta2 goes with algorithm FedAdam or FedYogi only
-                - rule: '!has(self.byzantine) || self.algorithm in [''Krum'']'
+                - rule: '!has(self.algorithm) || !has(self.byzantine) || self.algorithm in [''Krum'']'
                   message: byzantine goes with algorithm Krum only
-                - rule: '!has(self.keep) || self.algorithm in [''Krum'']'
+                - rule: '!has(self.algorithm) || !has(self.keep) || self.algorithm in [''Krum'']'
                   message: keep goes with algorithm Krum only
-                - rule: '!has(self.maxNorm) || self.algorithm in [''NormClippedMean'']'
+                - rule: '!has(self.algorithm) || !has(self.maxNorm) || self.algorithm in [''NormClippedMean'']'
                   message: maxNorm goes with algorithm NormClippedMean only
-                - rule: has(self.maxNorm) || !(self.algorithm in ['NormClippedMean'])
+                - rule: '!has(self.algorithm) || has(self.maxNorm) || !(self.algorithm in [''NormClippedMean''])'
                   message: algorithm NormClippedMean needs maxNorm
-                - rule: '!has(self.secure) || self.algorithm in [''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedYogi'']'
+                - rule: '!has(self.algorithm) || !has(self.secure) || self.algorithm in [''FedAdam'', ''FedAvg'', ''FedAvgM'',
+                    ''FedYogi'']'
                   message: secure goes with algorithm FedAdam or FedAvg or FedAvgM or FedYogi only
-                - rule: '!has(self.serverLearningRate) || self.algorithm in [''FedAdam'', ''FedAvgM'', ''FedYogi'']'
+                - rule: '!has(self.algorithm) || !has(self.serverLearningRate) || self.algorithm in [''FedAdam'', ''FedAvgM'',
+                    ''FedYogi'']'
                   message: serverLearningRate goes with algorithm FedAdam or FedAvgM or FedYogi only
-                - rule: '!has(self.serverMomentum) || self.algorithm in [''FedAvgM'']'
+                - rule: '!has(self.algorithm) || !has(self.serverMomentum) || self.algorithm in [''FedAvgM'']'
                   message: serverMomentum goes with algorithm FedAvgM only
-                - rule: '!has(self.serverSchedule) || self.algorithm in [''FedAvgM'']'
+                - rule: '!has(self.algorithm) || !has(self.serverSchedule) || self.algorithm in [''FedAvgM'']'
                   message: serverSchedule goes with algorithm FedAvgM only
-                - rule: '!has(self.tau) || self.algorithm in [''FedAdam'', ''FedYogi'']'
+                - rule: '!has(self.algorithm) || !has(self.tau) || self.algorithm in [''FedAdam'', ''FedYogi'']'
                   message: tau goes with algorithm FedAdam or FedYogi only
-                - rule: '!has(self.trim) || self.algorithm in [''TrimmedMean'']'
+                - rule: '!has(self.algorithm) || !has(self.trim) || self.algorithm in [''TrimmedMean'']'
                   message: trim goes with algorithm TrimmedMean only
-                - rule: '!has(self.weightExponent) || self.algorithm in [''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedYogi'']'
+                - rule: '!has(self.algorithm) || !has(self.weightExponent) || self.algorithm in [''FedAdam'', ''FedAvg'',
+                    ''FedAvgM'', ''FedYogi'']'
                   message: weightExponent goes with algorithm FedAdam or FedAvg or FedAvgM or FedYogi only
               privacy:
                 type: object
@@ -1273,6 +1275,26 @@ spec:
               message: resources.gpu.count is below model.script.processes; each process needs a GPU
             - rule: '!has(self.model.bundle) || !has(self.training) || !has(self.training.differentialPrivacy)'
               message: training.differentialPrivacy does not work with model.bundle; use model.network or model.script
+            - rule: '!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.beta1)'
+              message: aggregation.beta1 goes with algorithm FedAdam or FedYogi only
+            - rule: '!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.beta2)'
+              message: aggregation.beta2 goes with algorithm FedAdam or FedYogi only
+            - rule: '!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.byzantine)'
+              message: aggregation.byzantine goes with algorithm Krum only
+            - rule: '!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.keep)'
+              message: aggregation.keep goes with algorithm Krum only
+            - rule: '!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.maxNorm)'
+              message: aggregation.maxNorm goes with algorithm NormClippedMean only
+            - rule: has(self.model.auto) || !has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.serverLearningRate)
+              message: aggregation.serverLearningRate goes with algorithm FedAdam or FedAvgM or FedYogi only
+            - rule: has(self.model.auto) || !has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.serverMomentum)
+              message: aggregation.serverMomentum goes with algorithm FedAvgM only
+            - rule: has(self.model.auto) || !has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.serverSchedule)
+              message: aggregation.serverSchedule goes with algorithm FedAvgM only
+            - rule: '!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.tau)'
+              message: aggregation.tau goes with algorithm FedAdam or FedYogi only
+            - rule: '!has(self.aggregation) || has(self.aggregation.algorithm) || !has(self.aggregation.trim)'
+              message: aggregation.trim goes with algorithm TrimmedMean only
           status:
             type: object
             description: Status of a FederatedJob.
@@ -1728,22 +1750,44 @@ spec:
             == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto) && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline
             == "30m" : oldSelf.spec.rounds.deadline == "30m")) && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace)
             && (!has(self.spec.rounds.grace) || self.spec.rounds.grace == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation)
-            == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation) || self.spec.aggregation == oldSelf.spec.aggregation
-            : !has(self.spec.model.auto) && (has(self.spec.aggregation) ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure)
-            && !has(self.spec.aggregation.weightExponent) && !has(self.spec.aggregation.serverLearningRate) && !has(self.spec.aggregation.beta1)
-            && !has(self.spec.aggregation.beta2) && !has(self.spec.aggregation.tau) && !has(self.spec.aggregation.serverMomentum)
-            && !has(self.spec.aggregation.serverSchedule) && !has(self.spec.aggregation.byzantine) && !has(self.spec.aggregation.keep)
-            && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim) : oldSelf.spec.aggregation.algorithm
-            == "FedAvg" && !has(oldSelf.spec.aggregation.secure) && !has(oldSelf.spec.aggregation.weightExponent) && !has(oldSelf.spec.aggregation.serverLearningRate)
-            && !has(oldSelf.spec.aggregation.beta1) && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau)
-            && !has(oldSelf.spec.aggregation.serverMomentum) && !has(oldSelf.spec.aggregation.serverSchedule) && !has(oldSelf.spec.aggregation.byzantine)
-            && !has(oldSelf.spec.aggregation.keep) && !has(oldSelf.spec.aggregation.maxNorm) && !has(oldSelf.spec.aggregation.trim)))
-            && (has(self.spec.privacy) == has(oldSelf.spec.privacy) && (!has(self.spec.privacy) || self.spec.privacy == oldSelf.spec.privacy))
-            && (has(self.spec.evaluation) == has(oldSelf.spec.evaluation) && (!has(self.spec.evaluation) || (has(self.spec.evaluation.every)
-            == has(oldSelf.spec.evaluation.every) ? !has(self.spec.evaluation.every) || self.spec.evaluation.every == oldSelf.spec.evaluation.every
-            : !has(self.spec.model.auto) && (has(self.spec.evaluation.every) ? self.spec.evaluation.every == 1 : oldSelf.spec.evaluation.every
-            == 1)) && (has(self.spec.evaluation.metric) == has(oldSelf.spec.evaluation.metric) ? !has(self.spec.evaluation.metric)
-            || self.spec.evaluation.metric == oldSelf.spec.evaluation.metric : !has(self.spec.model.auto) && (has(self.spec.evaluation.metric)
+            == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation) || (has(self.spec.aggregation.algorithm) == has(oldSelf.spec.aggregation.algorithm)
+            ? !has(self.spec.aggregation.algorithm) || self.spec.aggregation.algorithm == oldSelf.spec.aggregation.algorithm
+            : (has(self.spec.aggregation.algorithm) ? !has(self.spec.model.auto) && self.spec.aggregation.algorithm == "FedAvg"
+            : oldSelf.spec.aggregation.algorithm == "FedAvg")) && (has(self.spec.aggregation.secure) == has(oldSelf.spec.aggregation.secure)
+            && (!has(self.spec.aggregation.secure) || self.spec.aggregation.secure == oldSelf.spec.aggregation.secure)) &&
+            (has(self.spec.aggregation.weightExponent) == has(oldSelf.spec.aggregation.weightExponent) && (!has(self.spec.aggregation.weightExponent)
+            || self.spec.aggregation.weightExponent == oldSelf.spec.aggregation.weightExponent)) && (has(self.spec.aggregation.serverLearningRate)
+            == has(oldSelf.spec.aggregation.serverLearningRate) && (!has(self.spec.aggregation.serverLearningRate) || self.spec.aggregation.serverLearningRate
+            == oldSelf.spec.aggregation.serverLearningRate)) && (has(self.spec.aggregation.beta1) == has(oldSelf.spec.aggregation.beta1)
+            && (!has(self.spec.aggregation.beta1) || self.spec.aggregation.beta1 == oldSelf.spec.aggregation.beta1)) && (has(self.spec.aggregation.beta2)
+            == has(oldSelf.spec.aggregation.beta2) && (!has(self.spec.aggregation.beta2) || self.spec.aggregation.beta2 ==
+            oldSelf.spec.aggregation.beta2)) && (has(self.spec.aggregation.tau) == has(oldSelf.spec.aggregation.tau) && (!has(self.spec.aggregation.tau)
+            || self.spec.aggregation.tau == oldSelf.spec.aggregation.tau)) && (has(self.spec.aggregation.serverMomentum) ==
+            has(oldSelf.spec.aggregation.serverMomentum) && (!has(self.spec.aggregation.serverMomentum) || self.spec.aggregation.serverMomentum
+            == oldSelf.spec.aggregation.serverMomentum)) && (has(self.spec.aggregation.serverSchedule) == has(oldSelf.spec.aggregation.serverSchedule)
+            && (!has(self.spec.aggregation.serverSchedule) || self.spec.aggregation.serverSchedule == oldSelf.spec.aggregation.serverSchedule))
+            && (has(self.spec.aggregation.byzantine) == has(oldSelf.spec.aggregation.byzantine) && (!has(self.spec.aggregation.byzantine)
+            || self.spec.aggregation.byzantine == oldSelf.spec.aggregation.byzantine)) && (has(self.spec.aggregation.keep)
+            == has(oldSelf.spec.aggregation.keep) && (!has(self.spec.aggregation.keep) || self.spec.aggregation.keep == oldSelf.spec.aggregation.keep))
+            && (has(self.spec.aggregation.maxNorm) == has(oldSelf.spec.aggregation.maxNorm) && (!has(self.spec.aggregation.maxNorm)
+            || self.spec.aggregation.maxNorm == oldSelf.spec.aggregation.maxNorm)) && (has(self.spec.aggregation.trim) ==
+            has(oldSelf.spec.aggregation.trim) && (!has(self.spec.aggregation.trim) || self.spec.aggregation.trim == oldSelf.spec.aggregation.trim))
+            : !has(self.spec.model.auto) && (has(self.spec.aggregation) ? (!has(self.spec.aggregation.algorithm) || self.spec.aggregation.algorithm
+            == "FedAvg") && !has(self.spec.aggregation.secure) && !has(self.spec.aggregation.weightExponent) && !has(self.spec.aggregation.serverLearningRate)
+            && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2) && !has(self.spec.aggregation.tau) &&
+            !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.serverSchedule) && !has(self.spec.aggregation.byzantine)
+            && !has(self.spec.aggregation.keep) && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim)
+            : (!has(oldSelf.spec.aggregation.algorithm) || oldSelf.spec.aggregation.algorithm == "FedAvg") && !has(oldSelf.spec.aggregation.secure)
+            && !has(oldSelf.spec.aggregation.weightExponent) && !has(oldSelf.spec.aggregation.serverLearningRate) && !has(oldSelf.spec.aggregation.beta1)
+            && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau) && !has(oldSelf.spec.aggregation.serverMomentum)
+            && !has(oldSelf.spec.aggregation.serverSchedule) && !has(oldSelf.spec.aggregation.byzantine) && !has(oldSelf.spec.aggregation.keep)
+            && !has(oldSelf.spec.aggregation.maxNorm) && !has(oldSelf.spec.aggregation.trim))) && (has(self.spec.privacy)
+            == has(oldSelf.spec.privacy) && (!has(self.spec.privacy) || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation)
+            == has(oldSelf.spec.evaluation) && (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every)
+            ? !has(self.spec.evaluation.every) || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto)
+            && (has(self.spec.evaluation.every) ? self.spec.evaluation.every == 1 : oldSelf.spec.evaluation.every == 1)) &&
+            (has(self.spec.evaluation.metric) == has(oldSelf.spec.evaluation.metric) ? !has(self.spec.evaluation.metric) ||
+            self.spec.evaluation.metric == oldSelf.spec.evaluation.metric : !has(self.spec.model.auto) && (has(self.spec.evaluation.metric)
             ? self.spec.evaluation.metric == "" : oldSelf.spec.evaluation.metric == "")) && (has(self.spec.evaluation.direction)
             == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction) || self.spec.evaluation.direction
             == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction) ? self.spec.evaluation.direction

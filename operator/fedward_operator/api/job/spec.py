@@ -3,16 +3,28 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Literal
+from typing import Any, Literal
 
-from pydantic import BaseModel, Field, model_validator
+from pydantic import BaseModel, Field, ValidationInfo, ValidatorFunctionWrapHandler, field_validator, model_validator
+from pydantic.alias_generators import to_camel
 
 from fedward_operator.api import deprecated
 from fedward_operator.api.common import ApiVersion, Duration, Labels, Metadata, PositiveDuration, Quorum, Resource
 from fedward_operator.api.job.model import ModelSource
 from fedward_operator.api.job.tracking import Tracking
 from fedward_operator.api.job.trainers import Image, PodTemplate, Resources
-from fedward_protocol.plan import Aggregation, Data, Evaluation, FedAvg, Name, Privacy, Study, Training, is_unset
+from fedward_protocol.plan import (
+    Aggregation,
+    Data,
+    Evaluation,
+    FedAvg,
+    FedAvgM,
+    Name,
+    Privacy,
+    Study,
+    Training,
+    is_unset,
+)
 from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 IMAGE_NEEDED = (
@@ -22,6 +34,9 @@ IMAGE_NEEDED = (
 NO_PRIVATE_BUNDLES = "training.differentialPrivacy does not work with model.bundle; use model.network or model.script"
 GPUS_NEEDED = "resources.gpu.count is below model.script.processes; each process needs a GPU"
 ROUNDS_NEEDED = "rounds.count is required, unless model.auto chooses it"
+
+MOMENTUM_FIELDS = tuple(to_camel(name) for name in FedAvgM.model_fields if name not in FedAvg.model_fields)
+"""The fields of `aggregation` that imply FedAvgM in an automatic job that names no algorithm."""
 
 
 class LabelSelector(Resource):
@@ -121,6 +136,18 @@ class FederatedJobSpec(deprecated.JobFields):
     def sections(self) -> dict[str, BaseModel]:
         """The sections of the spec, by name, that have fields which apply only to some tasks."""
         return {"model": self.model, "data": self.data, "training": self.training, "evaluation": self.evaluation}
+
+    @field_validator("aggregation", mode="wrap")
+    @classmethod
+    def _leaves_algorithm_open(cls, given: Any, validate: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
+        """Validate an automatic job's partial section as the simplest rule that fits, but keep `algorithm` unset."""
+        model = info.data.get("model")
+        is_automatic = model is not None and model.auto is not None
+        if not is_automatic or not isinstance(given, dict) or "algorithm" in given:
+            return validate(given)
+        has_momentum = any(to_camel(str(name)) in MOMENTUM_FIELDS for name in given)
+        rule = validate({"algorithm": "FedAvgM" if has_momentum else "FedAvg", **given})
+        return rule.model_construct(rule.model_fields_set - {"algorithm"}, **dict(rule))
 
     @model_validator(mode="after")
     def _has_rounds(self) -> FederatedJobSpec:

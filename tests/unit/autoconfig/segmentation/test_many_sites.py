@@ -85,7 +85,7 @@ def test_a_clip_too_small_for_the_server_to_make_up_for_gets_a_warning(clip, war
 
 @pytest.mark.parametrize(
     ("aggregation", "network", "warnings"),
-    [({"secure": True, "algorithm": "FedAvgM"}, "MobileNetUNet", 0), ({"secure": True}, "DynUNet", 1)],
+    [({"secure": True}, "MobileNetUNet", 0), ({"secure": True, "algorithm": "FedAvg"}, "DynUNet", 1)],
 )
 def test_a_secure_job_with_svt_keeps_the_pretrained_network_or_gets_a_warning(aggregation, network, warnings):
     sites = hospitals(THIRTEEN)

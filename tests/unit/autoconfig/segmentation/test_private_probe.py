@@ -121,7 +121,6 @@ def test_a_job_that_scores_nobody_says_that_this_takes_test_patients(data):
         ({"data": {"validationFraction": 0}}, "only for a DINOv2Probe"),
         ({"training": PRIVATE, "data": {"validationFraction": 0}, "rounds": {"patience": 3}}, "rounds.patience"),
         ({"training": PRIVATE, "data": {"testFraction": 0.8}}, "no training patients"),
-        ({"training": PRIVATE, "aggregation": {"weightExponent": 2, "secure": True}}, "remove weightExponent"),
     ],
 )
 def test_no_validation_and_other_weights_are_refused_where_they_cannot_work(given, cause):

@@ -12,14 +12,14 @@ from tests.unit.node.trainer import program_agent as agent
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.automatic import configure_job, sourceless_spec
+from fedward_cli.jobs.automatic import configure_job, sourceless_spec, with_stored_choices
 from fedward_cli.jobs.findings import in_brief
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.plan import caveats, notes
 from fedward_cli.local.preparation import estimated_preparation
-from fedward_cli.records import WARNINGS, Warnings, write_record
+from fedward_cli.records import CONFIGURATION, WARNINGS, Configuration, Warnings, read_configuration, write_record
 from fedward_cli.report.findings import findings_of
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
@@ -45,6 +45,30 @@ def test_a_saved_job_is_explicit_and_keeps_what_the_user_set(encoding, tmp_path,
     assert (plan.rounds.count, plan.training.batch_size, plan.training.patch) == (7, 1, (16, 16, 16))
     assert {each.region: each.value for each in plan.data.label_values} == LABELS
     assert str(tmp_path) not in (tmp_path / "job.yaml").read_text()
+
+
+def test_a_momentum_needs_no_algorithm(tmp_path):
+    write_site(tmp_path / "north")
+
+    start(tmp_path, "aggregation.serverMomentum=0.3")
+
+    rule = Folder(tmp_path / "out").read_plan().aggregation
+    assert (rule.algorithm, rule.server_momentum) == ("FedAvgM", 0.3)
+
+
+def test_a_job_without_an_algorithm_resumes_a_run_with_fedavg_only_if_that_may_have_been_the_default(tmp_path):
+    write_site(tmp_path / "north")
+    out = tmp_path / "out"
+    start(tmp_path, "aggregation={algorithm: FedAvg, weightExponent: 0.5}")
+    job = load_job(None, ["aggregation.weightExponent=0.5"], {"north": tmp_path / "north"}, spec=sourceless_spec())
+    assert with_stored_choices(job, out) is None
+
+    stored = read_configuration(out)
+    as_in_0_8 = Configuration(given=stored.given, spec=stored.spec, choices=stored.choices)
+    write_record(out / CONFIGURATION, as_in_0_8)
+
+    begun = Folder(out).read_plan()
+    assert with_stored_choices(job, out).plan_to_resume(begun) == begun
 
 
 @pytest.mark.heavy

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from tests.unit.operator.hub.factories import UID
 
 from fedward_operator.api.job import FederatedJob
-from fedward_operator.hub.planning import UnresolvableError, code_of, resolve
+from fedward_operator.hub.planning import UnresolvableError, code_of, configured, given_fields, resolve
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.plan import Plan, Script
 
@@ -140,3 +140,31 @@ def test_a_metric_that_selects_the_model_must_fit_the_limit_of_metrics():
         assert plan.evaluation.metric == evaluation["metric"]
     with pytest.raises(UnresolvableError, match=r"hd95_organ7 is not among the 64 .* evaluation\.maxMetrics to 83"):
         plan_of(job(["north"], data=data, evaluation={"metric": "hd95_organ7"}), ["north"])
+
+
+@pytest.mark.parametrize(
+    "rule", [{"secure": True}, {"serverMomentum": 0.6}, {"serverLearningRate": 1.5}, {"algorithm": "FedAvgM"}]
+)
+def test_the_partial_sections_of_an_automatic_job_stay_as_given(rule):
+    model = {"auto": {}, "network": {"args": {"logit_scale": 4}}}
+
+    fields = given_fields(job(["north"], model=model, aggregation=rule).spec)
+
+    assert (fields["model"], fields["aggregation"]) == (model, rule)
+
+
+@pytest.mark.parametrize(("model", "field"), [({"network": {}}, "serverMomentum"), ({"auto": {}}, "trim")])
+def test_other_fields_need_their_algorithm(model, field):
+    with pytest.raises(ValueError, match=f"aggregation.FedAvg.{field}"):
+        job(["north"], model=model, aggregation={field: 0.3})
+
+
+def test_only_an_exponent_on_secure_weights_needs_sites_of_version_0_9():
+    def check(version, **rule):
+        configured(job(["north"], aggregation=rule), {}, has_gpu=False, versions=["0.9.0", version])
+
+    check("0.8.0", secure=True)
+    check("0.8.0", weightExponent=0.5)
+    check("0.9.0", secure=True, weightExponent=0.5)
+    with pytest.raises(UnresolvableError, match=r"aggregation\.weightExponent: .* 0\.9 is needed"):
+        check("0.8.0", secure=True, weightExponent=0.5)
