@@ -133,8 +133,8 @@ class JobToken(Frozen):
     """Where to connect: host:port."""
     aggregator_name: Annotated[str, Field(min_length=1, max_length=253)]
     """The TLS server name that the aggregator's certificate holds."""
-    required_filters: Annotated[tuple[Filter, ...], Field(max_length=16)] = ()
-    """The hospital's own filters, applied after whatever the plan asks for."""
+    required_filters: Annotated[tuple[Filter, ...], Field(max_length=32)] = ()
+    """The filters of the hospital's policy and of its dataset, applied after whatever the plan asks for."""
     budget: Budget | None = None
     patient_budget: PatientBudget | None = Field(None, exclude_if=lambda value: value is None)
     same_patients: tuple[Name, ...] = Field((), exclude_if=lambda value: not value)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+
+from pydantic import ValidationError
 
 from fedward_cli.cluster.firewall import examine_firewalls
 from fedward_cli.cluster.isolation import check_amazon_egress, check_network_policies, other_policy_kinds
@@ -24,22 +26,24 @@ from fedward_operator.diagnosis import (
 )
 from fedward_operator.manifests import Manifest
 from fedward_operator.naming import LABEL_COMPONENT, STANDBY
+from fedward_operator.site.terms import describe_rules, enforced_policy
 
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """The problems that `fedward doctor` found, and the checks that it could not make."""
+    """The problems that `fedward doctor` found, the checks that it could not make, and each dataset's rules."""
 
     findings: list[ObjectProblem]
     unreadable: list[str]
     checked: int
+    rules: Sequence[str] = ()
 
     @property
     def is_healthy(self) -> bool:
         return all(finding.level is not Level.ERROR for finding in self.findings)
 
     def __str__(self) -> str:
-        lines = [*map(str, self.findings), *(f"not checked: {each}" for each in self.unreadable)]
+        lines = [*self.rules, *map(str, self.findings), *(f"not checked: {each}" for each in self.unreadable)]
         lines.append(f"{self.checked} objects checked, {len(self.findings) or 'no'} problems found")
         if self.findings:
             lines.append("docs/reference/troubleshooting.md explains each reason.")
@@ -82,7 +86,17 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
         findings += problems
         unreadable += unchecked
     findings.sort(key=lambda finding: finding.level is not Level.ERROR)
-    return Diagnosis(findings, unreadable, len(objects))
+    return Diagnosis(findings, unreadable, len(objects), list(_rules_in_force(objects)))
+
+
+def _rules_in_force(objects: list[Manifest]) -> Iterator[str]:
+    for found in (each for each in objects if each["kind"] == "SitePolicy"):
+        try:
+            policy = enforced_policy(found)
+        except ValidationError:
+            continue  # its condition Ready reports that
+        for dataset in policy.datasets:
+            yield f"rules for {dataset.name} at {found['metadata']['name']}: {describe_rules(policy, dataset.name)}"
 
 
 def _examine_policies(objects: list[Manifest], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:

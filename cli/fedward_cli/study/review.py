@@ -12,6 +12,7 @@ from fedward_cli.study.differences import JobChanges, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
 from fedward_cli.tasks import commands_of
+from fedward_operator.site.terms import describe_rules
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.required_filters import added_filter_warning
@@ -88,6 +89,8 @@ def review(subject: Subject) -> Review:
         "Resources": demands.resources(subject),
         "Other sites": _listed(lists["Other sites"]) or "none",
     }
+    if subject.policy:
+        facts["Rules in force"] = describe_rules(subject.policy, plan.data.dataset)
     if placement := "; ".join(demands.placement(subject)):
         facts["Placement"] = placement
     if compared := compare(subject):

@@ -29,7 +29,7 @@ from fedward_operator.api.typed_dicts import ConditionDict, SiteJobDict
 from fedward_operator.manifests import Manifest
 from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
-from fedward_operator.site.terms import find_refusal
+from fedward_operator.site.terms import enforced_policy, find_refusal
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.privacy.utility import can_be_estimated
@@ -222,7 +222,7 @@ def _read_policy(
     """
     try:
         (found,) = listed(run, "sitepolicies.fedward.io", *within(namespace))
-        policy = SitePolicySpec.model_validate(found["spec"]).for_dataset(dataset)
+        policy = enforced_policy(found).for_dataset(dataset)
         status = status_of_policy(found)
         results = map(InspectedDataset.model_validate, status.get("datasets") or ())
         isolated = conditions.find(status.get("conditions") or (), isolation.CONDITION)

@@ -26,6 +26,7 @@ from fedward_operator.api.common import (
     Timestamp,
     keyed_by,
 )
+from fedward_operator.api.inheritance import inherit
 from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_operator.api.site import Warnings
 from fedward_protocol.datasets.inspection import Count, OptOutCheck, Problem
@@ -123,13 +124,20 @@ class Privacy(Resource):
 class DatasetPrivacy(Resource):
     """The fields of the policy's privacy, for one dataset. They have no defaults, which would replace the policy's."""
 
-    required_filters: tuple[Filter, ...] | None = Field(None, max_length=16, description="As in spec.privacy")
+    required_filters: tuple[Filter, ...] | None = Field(
+        None,
+        max_length=16,
+        description="Run besides the policy's filters. One with the same name changes the policy's, except for "
+        "exclude. An empty list turns all off",
+    )
     budget: Budget | None = Field(None, description="As in spec.privacy")
     patient_budget: PatientBudget | None = Field(None, description="As in spec.privacy")
     require_secure_aggregation: bool | None = Field(None, description="As in spec.privacy")
     shared_noise: SharedNoise | None = Field(None, description="As in spec.privacy")
     min_cases: int | None = Field(None, ge=0, description="As in spec.privacy")
-    evaluation: EvaluationLimits | None = Field(None, description="As in spec.privacy")
+    evaluation: EvaluationLimits | None = Field(
+        None, description="As in spec.privacy, but it allows only the subgroups that it lists itself"
+    )
     allow_profiles: bool | None = Field(None, exclude_if=lambda value: value is None, description="As in spec.privacy")
 
 
@@ -169,7 +177,11 @@ class Dataset(Resource):
     )
     until: LastDay | None = Field(None, description="Last day (UTC) on which jobs may use it, such as 2027-12-31")
     approval: Literal["automatic", "manual"] | None = Field(None, description="Replaces the policy's approval")
-    privacy: DatasetPrivacy | None = Field(None, description="Each field that is set replaces the policy's")
+    privacy: DatasetPrivacy | None = Field(
+        None,
+        description="The dataset inherits each of the policy's rules that is not written here. Where a value equals "
+        "its default, the stricter of the two holds",
+    )
     same_patients_as: Name | None = Field(
         None,
         max_length=63,  # the API server bounds the cost of its rule by this
@@ -338,7 +350,7 @@ class SitePolicySpec(Resource):
         Limits(), description="Maximum resources of one trainer; reserved in full unless its job requests less"
     )
     priority_class_name: ConfigMapName | None = Field(
-        None, description="PriorityClass of trainers; replaces the one that a job requests"
+        None, description="PriorityClass of trainers and inspections; replaces the one that a job requests"
     )
     allowed_priority_classes: tuple[ConfigMapName, ...] | None = Field(
         None,
@@ -403,7 +415,7 @@ class SitePolicySpec(Resource):
         return tuple(sorted(group - {name}))
 
     def for_dataset(self, name: str) -> SitePolicySpec:
-        """Return the policy for jobs on one dataset, whose own approval and privacy replace the general ones."""
+        """Return the policy for jobs on one dataset, with the approval and privacy that are in force for it."""
         dataset = self.dataset(name)
         if dataset is None:
             return self
@@ -418,8 +430,7 @@ class SitePolicySpec(Resource):
         return self.model_copy(update={"approval": dataset.approval or self.approval, "privacy": privacy})
 
     def _privacy_of(self, dataset: Dataset) -> Privacy:
-        own = {field: value for field, value in dataset.privacy or () if value is not None}
-        return self.privacy.model_copy(update=own)
+        return inherit(self.privacy, dataset.privacy) if dataset.privacy else self.privacy
 
     @model_validator(mode="before")
     @classmethod
@@ -505,6 +516,9 @@ class SitePolicyStatus(Resource):
         max_length=64,
         description="Results of the inspections, which run in pods without network access",
         json_schema_extra=keyed_by("name"),
+    )
+    inherits_rules: bool | None = Field(
+        None, description="True if datasets inherit single rules; before 0.9, their sections replaced the policy's"
     )
     conditions: Conditions = ()
 

@@ -297,6 +297,7 @@ class SitePolicyStatusDict(TypedDict, total=False):
     running: int
     waiting: int
     datasets: list[InspectedDatasetDict]
+    inheritsRules: bool
     conditions: list[ConditionDict]
 
 

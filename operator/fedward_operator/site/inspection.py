@@ -98,7 +98,7 @@ def basis_of(dataset: Dataset, inspect: str, min_cases: int = 0) -> str:
 
 
 def decide(seen: ObservedDatasets) -> InspectionDecision:
-    """Decide what to inspect: one dataset at a time, and none that a trainer uses."""
+    """Decide what to inspect: one dataset at a time, and none that a trainer uses or whose last day is over."""
     jobs = {job.basis: job for job in seen.jobs}
     steps: list[_Step] = []
     due: list[tuple[str, Dataset]] = []
@@ -115,11 +115,13 @@ def decide(seen: ObservedDatasets) -> InspectionDecision:
     # The other Jobs inspect datasets that have been removed or changed.
     delete += [job for job in jobs.values() if not job.deleting]
     oldest = min(due, key=lambda each: each[0], default=None)
+    delays_s = [step.again_s for step in steps if step.again_s is not None]
+    delays_s += [(each.ends - seen.now).total_seconds() for each in seen.datasets if each.ends and each.ends > seen.now]
     return InspectionDecision(
         results=tuple(step.result for step in steps),
         start=oldest[1] if oldest and not seen.jobs else None,
         delete=tuple(delete),
-        again_s=min((step.again_s for step in steps if step.again_s is not None), default=None),
+        again_s=min(delays_s, default=None),
     )
 
 
@@ -141,6 +143,8 @@ def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: Observed
     must_wait = dataset.name in seen.in_use or not seen.is_isolated
     if before is None or before.basis != basis:
         before = InspectedDataset(name=dataset.name, basis=basis)
+    if dataset.has_ended(seen.now):
+        return _Step(_ended(dataset, before), is_over=job is not None and not job.deleting)
     if job is None:
         last = read_time(before.inspected_at)
         if last is not None:
@@ -231,6 +235,17 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
 def _in_progress(before: InspectedDataset, reason: str, message: str | None = None) -> InspectedDataset:
     """Return the result to show during an inspection: the last counts, or `reason` if there are none yet."""
     return before.model_copy(update={"reason": reason if before.cases is None else None, "message": message})
+
+
+def _ended(dataset: Dataset, before: InspectedDataset) -> InspectedDataset:
+    """Return the result after a dataset's last day. It has no time, so an extension is inspected at once."""
+    return InspectedDataset(
+        name=before.name,
+        basis=before.basis,
+        declares_patients=before.declares_patients,
+        reason=reasons.TERMS_ENDED,
+        message=f"not read any more, because its last day was {dataset.until}",
+    )
 
 
 def _failed(before: InspectedDataset, problem: Problem, at: str) -> InspectedDataset:
@@ -338,6 +353,7 @@ def build_status(
         "running": sum(state not in inactive for state in states),
         "waiting": states.count(reasons.WAITING),
         "datasets": results,
+        "inheritsRules": True,
         "conditions": conditions.join(policy.status.get("conditions") or (), findings, policy.generation, now),
     }
     return cast(SitePolicyStatusDict, SitePolicyStatus.model_validate(document).as_stored())
@@ -403,11 +419,12 @@ class PolicyReconciler:
                 results, again_s = await self._inspect(policy, spec)
                 results = _with_shared(spec, results)
                 outdated = "; ".join(deprecated.warnings({"spec": policy.spec}))
+                offered = [each for each in results if each.reason != reasons.TERMS_ENDED]
                 findings = [
                     ConditionState("Ready", True, reasons.POLICY_VALID, outdated),
-                    datasets_condition(results, spec.datasets),
+                    datasets_condition(offered, spec.datasets),
                 ]
-                findings.append(opt_outs_condition(results))
+                findings.append(opt_outs_condition(offered))
         findings += [self._guard.condition(), self._connection()]
         status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now())
         about = {"namespace": self._settings.namespace, "name": name, "uid": policy.uid}

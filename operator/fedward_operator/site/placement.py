@@ -37,6 +37,8 @@ def place(
         tolerated += [Toleration(key=key, operator="Exists", effect="NoSchedule") for key in taints]
     pod["spec"]["nodeSelector"] = node_selector_of(policy, node_selector or {})
     pod["spec"]["tolerations"] = [each.model_dump(by_alias=True, exclude_none=True) for each in tolerated]
+    if policy.priority_class_name:
+        pod["spec"]["priorityClassName"] = policy.priority_class_name
     if volume is not None and volume.persistent_volume_claim is not None:
         _prefer_node_of_claim(pod, volume.persistent_volume_claim.claim_name)
 

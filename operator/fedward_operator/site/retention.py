@@ -13,7 +13,11 @@ from fedward_operator.site.admission import Pending, Rejected
 from fedward_operator.site.decide import ObservedSiteJob, SiteJobStage
 from fedward_protocol.datasets.erasure import Cause
 
-_ENDINGS = {reasons.DECLINED: Cause.DECLINE, reasons.TERMS_ENDED: Cause.LAST_DAY}
+_ENDINGS = {
+    reasons.DECLINED: Cause.DECLINE,
+    reasons.TERMS_ENDED: Cause.LAST_DAY,
+    reasons.DATASET_NOT_OFFERED: Cause.POLICY,
+}
 
 
 @dataclass(frozen=True, slots=True)

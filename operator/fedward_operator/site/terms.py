@@ -1,17 +1,19 @@
 """Check a job against its data set's end date and allowed namespaces, and against a refusal by hospital staff.
 
-This module also finds the settings of a policy that put patients' privacy at risk.
+This module also describes the rules in force, and finds the settings of a policy that put patients' privacy at risk.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from datetime import datetime
 
 from fedward_operator import reasons
 from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.api.policy import DatasetPrivacy, Privacy, SitePolicySpec
 from fedward_operator.conditions import read_time
+from fedward_operator.manifests import Manifest
 from fedward_operator.site.views import SiteJobView
 
 Objection = tuple[str, str]
@@ -54,6 +56,33 @@ def find_refusal(job: SiteJobView) -> Objection | None:
         return (reasons.DECLINED, "the hospital declined the job before its site was restored") if is_standing else None
     because = f": {job.decline_reason}" if job.decline_reason else ""
     return reasons.DECLINED, f"the hospital has declined the job{because}"
+
+
+def enforced_policy(stored: Manifest) -> SitePolicySpec:
+    """Return a cluster's SitePolicy as its operator enforces it, which may be of an earlier release than the caller.
+
+    Raises:
+        ValidationError: the policy is invalid.
+    """
+    policy = SitePolicySpec.model_validate(stored.get("spec"))
+    if (stored.get("status") or {}).get("inheritsRules") or not any(each.privacy for each in policy.datasets):
+        return policy
+    datasets = []
+    for dataset in policy.datasets:
+        sections = {name: value for name, value in dataset.privacy or () if value is not None}
+        privacy = DatasetPrivacy.model_validate(dict(policy.privacy) | sections)
+        datasets.append(dataset.model_copy(update={"privacy": privacy}))
+    return policy.model_copy(update={"datasets": tuple(datasets), "privacy": Privacy()})
+
+
+def describe_rules(policy: SitePolicySpec, dataset: str) -> str:
+    """Return the approval and the privacy rules in force for a data set, in one line and with the policy's names."""
+    in_force = policy.for_dataset(dataset)
+    privacy = in_force.privacy
+    changed = set(privacy.model_dump(exclude_defaults=True))
+    rules = privacy.model_dump(mode="json", by_alias=True, exclude_none=True, include={"min_cases", *changed})
+    text = json.dumps({"approval": in_force.approval, **rules}, ensure_ascii=False)
+    return text[1:-1].replace('"', "")
 
 
 def risks(policy: SitePolicySpec) -> Iterator[Objection]:

@@ -158,11 +158,13 @@ spec:
                       - manual
                     privacy:
                       type: object
-                      description: Each field that is set replaces the policy's
+                      description: The dataset inherits each of the policy's rules that is not written here. Where a value
+                        equals its default, the stricter of the two holds
                       properties:
                         requiredFilters:
                           type: array
-                          description: As in spec.privacy
+                          description: Run besides the policy's filters. One with the same name changes the policy's, except
+                            for exclude. An empty list turns all off
                           maxItems: 16
                           items:
                             type: object
@@ -317,7 +319,7 @@ spec:
                           minimum: 0
                         evaluation:
                           type: object
-                          description: As in spec.privacy
+                          description: As in spec.privacy, but it allows only the subgroups that it lists itself
                           properties:
                             maxMetrics:
                               type: integer
@@ -528,7 +530,7 @@ spec:
                     pattern: ^[0-9]{1,12}(\.[0-9]{1,3})?(m|k|Ki|M|Mi|G|Gi|T|Ti)?$
               priorityClassName:
                 type: string
-                description: PriorityClass of trainers; replaces the one that a job requests
+                description: PriorityClass of trainers and inspections; replaces the one that a job requests
                 pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
               allowedPriorityClasses:
                 type: array
@@ -1416,6 +1418,9 @@ spec:
                       type: string
                       description: The reason in a sentence
                       maxLength: 2048
+              inheritsRules:
+                type: boolean
+                description: True if datasets inherit single rules; before 0.9, their sections replaced the policy's
               conditions:
                 type: array
                 description: Conditions

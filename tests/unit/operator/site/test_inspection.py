@@ -210,6 +210,33 @@ async def test_an_inspection_is_only_started_behind_its_network_policy(api, cach
     assert status["datasets"][0]["reason"] == ("AdmissionRefused" if api.refused else "Inspecting")
 
 
+async def test_an_inspection_has_the_policys_priority(caches):
+    caches.policies.put(resource("policy", policy(priorityClassName="low")))
+    api = Api()
+    await reconcile("policy", api, caches)
+    (started,) = (manifest for _, kind, manifest in api.writes if kind == "Job")
+    assert started["spec"]["template"]["spec"]["priorityClassName"] == "low"
+
+
+def test_an_inspection_stops_with_the_last_day_and_starts_again_with_an_extension():
+    today, ended = ([BRATS.model_copy(update={"until": day})] for day in ("2026-03-04", "2026-03-03"))
+    assert decide(seen([], [job()], [pod()], today)).again_s == 12 * 3600
+    decision = decide(seen([counted(hours=1)], [job()], [pod()], ended))
+    assert (decision.delete, decision.results[0].cases) == ((job(),), None)
+    assert decide(seen(decision.results, datasets=today)).start == today[0]
+
+
+async def test_after_its_last_day_a_dataset_is_neither_read_nor_shared_nor_a_problem(caches):
+    dataset = {"name": "brats", "volume": VOLUME, "share": "counts", "until": "2026-03-03"}
+    before = {"datasets": [counted(hours=25).as_stored()]}
+    caches.policies.put(resource("policy", policy(datasets=[dataset])) | {"status": before})
+    api = Api()
+    await reconcile("policy", api, caches)
+    conditions, status = api.status()
+    assert (api.kinds(), status["datasets"][0]["shared"], status["inheritsRules"]) == ([], {"name": "brats"}, True)
+    assert (conditions["DatasetsValid"]["status"], conditions["OptOutsMatched"]["status"]) == ("True", "True")
+
+
 async def test_invalid_and_several_policies_are_not_ready(caches):
     spec = policy().model_dump(mode="json", by_alias=True, exclude_none=True)
     zone = {"timeZone": "Europe/Londn", "windows": [{"start": "18:00", "end": "06:00"}]}

@@ -32,11 +32,13 @@ DECLINED = {naming.DECLINER: "ann"}
         (offering(until="2026-03-03"), {}, "PolicyAllows", True, None),
         (offering(namespaces=[]), {}, "PolicyAllows", False, None),
         (offering(namespaces=[], until="2026-03-03"), {}, "NamespaceNotAllowed", True, None),
+        (offering(name="other"), {}, "PolicyAllows", True, None),
         (offering({"retentionDays": 10}), {}, "PolicyAllows", True, None),
         (offering({"retentionDays": 11}), {}, "PolicyAllows", False, 86_400),
         # An earlier release has recorded these, and kept the volume.
         (offering(), DECLINED, "Declined", False, None),
         (offering(until="2026-03-03"), {}, "TermsEnded", False, None),
+        (offering(name="other"), {}, "DatasetNotOffered", False, None),
     ],
 )
 async def test_the_hospital_decides_when_a_completed_jobs_volume_goes(
@@ -61,14 +63,16 @@ async def test_the_hospital_decides_when_a_completed_jobs_volume_goes(
     assert (delay_s and await site.reconcile("brain")) == again_s
 
 
-async def test_the_last_day_outlasts_its_dataset(caches):
+async def test_the_last_day_outlasts_its_policy(caches):
     api, now = Api(), NOW
     writer = StatusWriter(api, SITE_JOB, caches.site_jobs, lambda: False, itertools.count(step=100).__next__)
     site = SiteJobReconciler(api, caches, Ed25519PrivateKey.generate(), SETTINGS, lambda: now, writer)
     caches.claims.put(stored({"metadata": {"namespace": "fedward", "name": naming.state("brain")}}))
     status = {}
-    for rules in (offering(until="2026-03-04", approval="manual"), offering(name="other")):
-        caches.policies.put(resource("policy", rules))
+    caches.policies.put(resource("policy", offering(until="2026-03-04", approval="manual")))
+    for is_deleted in (False, True):  # Helm deletes a policy to replace it, which must erase nothing
+        if is_deleted:
+            caches.policies.drop(("fedward", "policy"))
         for _ in range(2):  # the first may only delay the status
             caches.site_jobs.put(resource("brain", site_job()) | {"status": status})
             again_s = await site.reconcile("brain")
