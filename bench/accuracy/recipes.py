@@ -112,7 +112,8 @@ def rows(source: str = "", out: str = "out/recipes", seeds: str = "0,1,2", wante
     reuse_freed_memory()
     Path(out).mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
-        studies = [Study(Path(source, name), Path(out), Cache(Path(scratch, name))) for name in SMALL_GRIDS]
+        cache = Cache(Path(scratch))
+        studies = [Study(Path(source, name), Path(out), cache) for name in SMALL_GRIDS]
         for name in names:
             question = QUESTIONS[name]
             gains = []

@@ -1,6 +1,11 @@
 """The entry point of automatic configuration: fill in the settings that a job leaves out.
 
+It has three stages. The task, the scans, the effort and the noise select a recipe. The recipe and the sites' sizes give
+each value. The user's fields replace single values, and only what depends on such a value adapts. So a rule reads a
+field's value, and never asks whether the user has set it.
+
 To add a rule, call `draft.choose(field, value, reason)` in the module for its topic. `fedward plan` prints the reason.
+If a field costs the job a part of its recipe, call `draft.note_loss` too.
 """
 
 from __future__ import annotations
@@ -16,6 +21,7 @@ from fedward_autoconfig.inputs.combined_statistics import combine_statistics
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.tasks import rules_of
+from fedward_autoconfig.training.momentum import complete_algorithm
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Privacy, Training
 from fedward_protocol.tasks import TaskName, task_of_job
@@ -80,6 +86,7 @@ def configure(
 
     pool = combine_statistics({name: draft.usable(site) for name, site in statistics.items()})
     rules_of(task_of_job(task, has_targets=False)).configure(draft, pool, memory_gib)
+    complete_algorithm(draft)
     return Configuration(draft.spec, tuple(draft.choices))
 
 

@@ -208,6 +208,10 @@ RENAMED: dict[str, str] = {
     "fedward_autoconfig.segmentation.networks.stated_dynunet": (
         "fedward_autoconfig.segmentation.networks.stated_topology"
     ),
+    "fedward_autoconfig.segmentation.private_segmentation.uses_probe": (
+        "fedward_autoconfig.segmentation.recipes.uses_probe"
+    ),
+    "fedward_autoconfig.segmentation.slices.uses_slices": "fedward_autoconfig.segmentation.recipes.uses_slices",
     "fedward_autoconfig.segmentation.segmentation_cautions": (
         "fedward_autoconfig.segmentation.rules.segmentation_cautions"
     ),

@@ -35,12 +35,18 @@ def conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:
         yield "model.network.pretrained", f"set it to {row.required_weights.name}, the weights of this network"
     if len(training.patch) == 3 and training.patch[model.network.slice_axis(3) or 0] != 1:
         yield "training.patch", f"a {row.name} takes one slice at a time; set it to 1 along the slice axis"
-    refused = {
-        "model.trainable": model.trainable,
+    refused = ["model.trainable"] if model.trainable else []
+    cause = f"a {row.name} trains its whole head with one step in a round, on features that never change"
+    for field in refused + refused_fields(training):
+        yield field, f"{cause}; remove it, or name another network"
+
+
+def refused_fields(training: Training) -> list[str]:
+    """Return the paths of the training fields whose values a DINOv2Probe can neither follow nor ignore."""
+    values = {
         "training.channelDropout": training.channel_dropout,
         "training.augmentation": training.augmentation,
         "training.updateRms": training.update_rms,
         "training.localSteps": (training.local_steps or 1) > 1,
     }
-    cause = f"a {row.name} trains its whole head with one step in a round, on features that never change"
-    yield from ((field, f"{cause}; remove it, or name another network") for field, value in refused.items() if value)
+    return [field for field, value in values.items() if value]

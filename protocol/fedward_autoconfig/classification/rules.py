@@ -14,7 +14,7 @@ from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modal
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
-from fedward_autoconfig.training.momentum import MOMENTUM_REASON, server_momentum
+from fedward_autoconfig.training.momentum import choose_momentum
 from fedward_autoconfig.training.prediction_checks import choose_prediction_checks
 from fedward_autoconfig.training.private_sums import choose_secure_sum, signal_to_noise
 from fedward_autoconfig.training.samples import Samples
@@ -116,8 +116,7 @@ def _configure_whole_backbone(
         draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
     rate = backbone.learning_rate / 5 if draft.get("model.initial") else backbone.learning_rate
     _choose_optimizer(draft, rate, decay=0.01)
-    if momentum := server_momentum(draft, samples, steps, rounds):
-        draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, MOMENTUM_REASON)
+    choose_momentum(draft, samples, steps, rounds)
     _choose_augmentation(draft, _AUGMENTATION | {"probability": 0.8})
     _choose_samples(draft, pool)
     choose_score_noise(draft, CLASSIFICATION, max(samples))
@@ -188,8 +187,10 @@ def _normalization(name: str, pool: CombinedStatistics) -> tuple[dict[str, Any],
     if found and pool.dimensions == 2 and all(each.lower >= 0 and 32 <= each.upper <= 255 for each in found):
         return _EIGHT_BITS, "pictures of 8 bits are shown as they are"
     if pool.dimensions == 3 and pool.is_masked:
-        return {"method": "nonzero"}, "without a unit, each scan is scaled by itself, without its empty background"
-    return {"method": "zscore"}, "without a unit, each scan is scaled by itself"
+        return {
+            "method": "nonzero"
+        }, "the values have no unit, so each scan is scaled by itself, without its empty background"
+    return {"method": "zscore"}, "the values have no unit, so each scan is scaled by itself"
 
 
 def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:

@@ -74,7 +74,9 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     for name, value in settings.items():  # completes an augmentation of which the user set a part
         draft.choose(f"training.augmentation.{name}", value, reason)
 
-    if _trains_on_parts(draft, geometry):
+    if draft.get("training.resize") and not draft.get("training.pictureSize"):
+        draft.choose("training.foregroundFraction", 0.33, "it has no effect, because each crop is a whole picture")
+    elif _trains_on_parts(draft, geometry):
         reason = "most crops lie anywhere, so that the network learns to leave healthy tissue unmarked"
         draft.choose("training.foregroundFraction", 0.33, reason)
     elif draft.is_quick and geometry.shows_a_part:

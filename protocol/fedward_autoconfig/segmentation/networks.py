@@ -11,11 +11,11 @@ from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
 from fedward_protocol.networks.row import BuiltInNetwork, Stages
 from fedward_protocol.networks.table import DEFAULT_FITTED_NETWORK, network_names
-from fedward_protocol.plan import Network
 from fedward_protocol.plan.deep_supervision import HEADS, MOST_STAGES
 
 FULL_FILTERS = 32
 """The number of filters in a DynUNet's first stage at full effort."""
+_COMMON_ARGUMENTS = ("spatial_dims", "in_channels", "out_channels")
 _FEWEST_STAGES = 3
 """The fewest stages that MONAI's DynUNet accepts."""
 
@@ -118,8 +118,6 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
         reason += "; the first work within slices"
     if draft.is_private:
         reason += "; narrow, because every parameter receives noise"
-    if draft.is_quick and (obstacle := draft.capabilities.obstacle_to(Capability.SLICE_NETWORKS)):
-        reason += f"; no pretrained network is considered, because {obstacle.cause}"
     args: dict[str, Any] = {
         "filters": topology.filters,
         "kernel_size": topology.kernels,
@@ -131,6 +129,7 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
         reason += "; the decoder's lower stages have losses of their own"
     # Instance normalisation is DynUNet's default.
     draft.choose("model.network", {"name": network.name, "args": args}, reason)
+    draft.choose("model.network.name", network.name, reason)
     for name, value in args.items():
         draft.choose(f"model.network.args.{name}", value, reason)
     return topology
@@ -150,19 +149,31 @@ def _further_heads(draft: Draft, stages: int) -> int:
     is_wanted = draft.get("model.network.args.deep_supervision")
     if is_wanted is None:
         # Heads that the job's patterns do not foresee would leave the site, or stay frozen at random values.
-        patterns = _tensor_patterns(draft)
+        patterns = [pattern for listed in tensor_patterns(draft).values() for pattern in listed]
         is_wanted = not patterns or any(HEADS in pattern for pattern in patterns)
     return stages - _FEWEST_STAGES if is_wanted else 0
 
 
-def _tensor_patterns(draft: Draft) -> list[str]:
-    excluded = [pattern for rule in draft.get("privacy.filters") or () for pattern in rule.get("tensors", ())]
-    return [*(draft.get("model.local") or ()), *(draft.get("model.trainable") or ()), *excluded]
+def tensor_patterns(draft: Draft) -> dict[str, list[str]]:
+    """Return the patterns by which the job names tensors of its network, for each field that has some."""
+    patterns = {field: draft.get(field) for field in ("model.local", "model.trainable")}
+    filters = draft.get("privacy.filters") or ()
+    patterns["privacy.filters"] = [pattern for rule in filters for pattern in rule.get("tensors", ())]
+    return {field: listed for field, listed in patterns.items() if listed}
+
+
+def foreign_settings(draft: Draft, network: BuiltInNetwork) -> list[str]:
+    """Return the paths of the job's settings below `model.network` that this network does not take."""
+    taken = (*_COMMON_ARGUMENTS, *network.arguments)
+    foreign = [f"model.network.args.{name}" for name in draft.get("model.network.args") or () if name not in taken]
+    pretrained = draft.get("model.network.pretrained")
+    if pretrained is not None and not network.fits(pretrained):
+        foreign.append("model.network.pretrained")
+    return foreign
 
 
 def _network(draft: Draft) -> BuiltInNetwork:
-    network = draft.get("model.network")
-    return DEFAULT_FITTED_NETWORK if network is None else Network.model_validate(network).row
+    return DEFAULT_FITTED_NETWORK if draft.get("model.network.name") is None else draft.network
 
 
 def _width(draft: Draft, dimensions: int) -> tuple[int, int]:

@@ -10,34 +10,28 @@ from collections.abc import Iterator
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.resolution import state_ceilings
-from fedward_autoconfig.segmentation.slices import choose_fitted_windows, choose_slices, suits_slices
+from fedward_autoconfig.segmentation.slices import choose_fitted_windows, choose_slices
 from fedward_autoconfig.spec.capabilities import Capability
-from fedward_autoconfig.spec.draft import Draft
+from fedward_autoconfig.spec.draft import Draft, show_names
+from fedward_autoconfig.training.methods import ROBUST_RULES
 from fedward_autoconfig.training.private_sums import choose_secure_sum, noise_of_mean, signal_to_noise
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.advice import Advice
+from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.dinov2_sizes import COLOURS
 from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
 from fedward_protocol.privacy.utility import MOST_NOISE
 from fedward_protocol.probe import FIELDS_OF_STEPS
 from fedward_protocol.tasks import SEGMENTATION
 
-_FIELDS_OF_OTHER_NETWORKS = (
-    *FIELDS_OF_STEPS,
-    "model.initial",
-    "model.local",
-    "model.trainable",
-    "privacy.filters",
-    "training.channelDropout",
-    "training.optimizer.lr",
-    "training.patch",
-    "training.updateRms",
-)
 _UNET_PARAMETERS = 500_000
 _ROUNDS = 40
 _FEWEST_ROUNDS = 15
-"""The fewest rounds for which the rules choose a DINOv2Probe. A round is one step, and fewer give no useful head."""
+"""A round is one step, and fewer than these give no useful head."""
+_TOO_SLOW = 10
+"""Neither does a learning rate that is this many times below the rule's, such as one that was meant for Adam."""
 _MOMENTUM = 0.8
 _DISTANCE = 2.0
 """How far the weights of the linear head move over all rounds, per unit of signal-to-noise ratio."""
@@ -51,31 +45,10 @@ _SECONDS_PER_CROP = 0.5
 """The time that one crop takes on a slow CPU core. It sets the deadline of a round."""
 
 
-def uses_probe(draft: Draft, pool: CombinedStatistics) -> bool:
-    """Return whether a job trains a DINOv2Probe, which is a linear head on frozen DINOv2 features.
-
-    It does if it names that network, or if it names none and this is the best choice under differential privacy.
-    """
-    if draft.get("model.network") is not None:
-        return draft.has_probe
-    if not (draft.has_pretrained and draft.can_use(DEFAULT_PROBE)):
-        return False
-    if any(draft.get(field) for field in _FIELDS_OF_OTHER_NETWORKS):
-        return False
-    if draft.get("training.differentialPrivacy.sharedNoise") is not None:  # no other network can share its noise
-        return True
-    # Without the sampling of DP-SGD, the same noiseMultiplier would mean a far larger ε.
-    if draft.get("training.differentialPrivacy.targetEpsilon") is None:
-        return False
-    if (draft.get("rounds.count") or _ROUNDS) < _FEWEST_ROUNDS or _affords_a_unet(draft, pool):
-        return False
-    with draft.at_effort(effort="quick"):
-        return suits_slices(draft, pool)
-
-
-def _affords_a_unet(draft: Draft, pool: CombinedStatistics) -> bool:
+def affords_a_unet(draft: Draft, pool: CombinedStatistics) -> bool:
     """Return whether a job of full effort has enough patients to train a whole U-Net despite the privacy noise."""
-    signal = signal_to_noise(draft, draft.training_samples(pool.sites.values()), _ROUNDS)
+    samples = [estimate_training(site.patients, USUAL_VALIDATION_FRACTION) for site in pool.sites.values()]
+    signal = signal_to_noise(draft, samples, _ROUNDS, exponent=1)
     return not draft.is_quick and math.sqrt(_UNET_PARAMETERS) / signal <= MOST_NOISE
 
 
@@ -86,6 +59,9 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     """
     reason = "every trained parameter receives noise, so only a linear head on frozen features trains and travels"
     draft.choose("model.network.name", DEFAULT_PROBE.name, reason)
+    if unused := [field for field in FIELDS_OF_STEPS if draft.get(field)]:
+        cause = f"a {DEFAULT_PROBE.name} takes one plain step on all patients in a round"
+        draft.note_loss("model.network.name", f"any effect of {show_names(unused)}", cause)
     weights = draft.network.required_weights
     draft.choose("model.network.pretrained", weights.name, weights.credit())
     if draft.can_use(Capability.GUIDED_OUTLINES) and draft.get("model.initial") is None:
@@ -119,12 +95,14 @@ def unscored_warning(plan: Plan) -> Iterator[str]:
 
 def _is_noisy(draft: Draft, samples: list[int]) -> bool:
     """Return whether a job has so much privacy noise that less of it would give a clearly better model."""
-    return draft.is_private and signal_to_noise(draft, samples, _ROUNDS) < _AMPLE_SIGNAL
+    return draft.is_private and signal_to_noise(draft, samples, _ROUNDS, exponent=1) < _AMPLE_SIGNAL
 
 
 def _choose_validation(draft: Draft, pool: CombinedStatistics) -> None:
     """Let the validation patients train, if the noise makes that worthwhile and the job has no other use for them."""
-    is_needed = any(draft.get(field) for field in ("rounds.patience", "evaluation.every", "model.initial"))
+    rounds = draft.get("rounds.count") or _ROUNDS
+    compares_rounds = (draft.get("evaluation.every") or rounds) < rounds
+    is_needed = compares_rounds or draft.get("rounds.patience") or draft.get("model.initial")
     if is_needed or draft.only_evaluates or not draft.can_use(Capability.NO_VALIDATION):
         return
     if _is_noisy(draft, draft.training_samples(pool.sites.values())):
@@ -134,10 +112,14 @@ def _choose_validation(draft: Draft, pool: CombinedStatistics) -> None:
 
 def _choose_weights(draft: Draft, samples: list[int]) -> None:
     """Give large sites more than their share of the weight, if each site adds all of its noise itself."""
-    is_summed = draft.get("aggregation.secure") or draft.get("training.differentialPrivacy.sharedNoise") is not None
-    if is_summed or not (draft.can_use(Capability.WEIGHT_EXPONENT) and _is_noisy(draft, samples)):
+    is_shared = draft.get("training.differentialPrivacy.sharedNoise") is not None
+    gains = noise_of_mean(samples, 1) >= _LEAST_GAIN * noise_of_mean(samples, _WEIGHT_EXPONENT)
+    if is_shared or not (gains and _is_noisy(draft, samples)):
         return
-    if noise_of_mean(samples, 1) >= _LEAST_GAIN * noise_of_mean(samples, _WEIGHT_EXPONENT):
+    needed = Capability.SECURE_WEIGHT_EXPONENT if draft.get("aggregation.secure") else Capability.WEIGHT_EXPONENT
+    if obstacle := draft.capabilities.obstacle_to(needed):
+        draft.note_loss("aggregation.algorithm", "more weight for the less noisy, large sites", obstacle.cause)
+    else:
         reason = "the mean over a large site's patients has less noise than that of a small one"
         draft.choose("aggregation.weightExponent", _WEIGHT_EXPONENT, reason)
 
@@ -150,6 +132,7 @@ def _choose_steps(draft: Draft, samples: list[int]) -> int:
     momentum = 0.0
     if draft.choose("aggregation.algorithm", "FedAvgM", reason) == "FedAvgM":
         momentum = draft.choose("aggregation.serverMomentum", _MOMENTUM, reason)
+    if draft.get("aggregation.algorithm") not in ROBUST_RULES:
         _choose_weights(draft, samples)
     rate, reason = _LARGEST_RATE, "larger steps would oscillate"
     if draft.is_private:
@@ -157,5 +140,11 @@ def _choose_steps(draft: Draft, samples: list[int]) -> int:
         if allowed < rate:
             rate, reason = allowed, f"the head moves as far as the noise on about {sum(samples):,} patients allows"
     bound = draft.get("training.differentialPrivacy.maxGradNorm") or 1
-    draft.choose("training.optimizer.lr", float(f"{min(rate / bound, 10):.2g}"), reason)
+    rate = float(f"{min(rate / bound, 10):.2g}")
+    if _TOO_SLOW * draft.choose("training.optimizer.lr", rate, reason) <= rate:
+        cause = f"training.optimizer.lr is far below the {rate:g} that a {DEFAULT_PROBE.name} needs here"
+        draft.note_loss("model.network.name", "a useful training", cause)
+    if rounds < _FEWEST_ROUNDS and not draft.only_evaluates:
+        cause = f"a round is one step of a {DEFAULT_PROBE.name}, and rounds.count is below {_FEWEST_ROUNDS}"
+        draft.note_loss("model.network.name", "enough steps", cause)
     return rounds

@@ -11,7 +11,8 @@ from fedward_autoconfig.segmentation.geometry import choose_geometry, follow_pic
 from fedward_autoconfig.segmentation.growth import add_new_labels, growth_cautions, keep_common_outputs
 from fedward_autoconfig.segmentation.large_studies import short_training_warning
 from fedward_autoconfig.segmentation.postprocessing import choose_postprocessing
-from fedward_autoconfig.segmentation.private_segmentation import configure_probe, unscored_warning, uses_probe
+from fedward_autoconfig.segmentation.private_segmentation import configure_probe, unscored_warning
+from fedward_autoconfig.segmentation.recipes import select_recipe
 from fedward_autoconfig.segmentation.regions import choose_regions, declares_labels, is_like_brats
 from fedward_autoconfig.segmentation.resolution import ceiling_warning, state_ceilings
 from fedward_autoconfig.segmentation.schedule import choose_schedule
@@ -19,7 +20,6 @@ from fedward_autoconfig.segmentation.slices import (
     choose_fitted_windows,
     choose_mirrored_prediction,
     choose_slices,
-    uses_slices,
 )
 from fedward_autoconfig.segmentation.sparse_vector import small_clip_warning, untuned_warning
 from fedward_autoconfig.spec.draft import Draft
@@ -42,13 +42,21 @@ def configure_segmentation(draft: Draft, pool: CombinedStatistics, memory_gib: f
     channels = choose_channels(draft, pool)
     outputs = choose_regions(draft, pool, nests_tumours=True)
     follow_picture_size(draft, pool)
-    if uses_probe(draft, pool):
+    recipe = select_recipe(draft, pool)
+    if recipe.network.is_probe:
         configure_probe(draft, pool, channels, outputs, memory_gib)
         return
-    if uses_slices(draft, pool):
+    if recipe.network.slices:
         geometry = choose_slices(draft, pool, outputs, memory_gib)
     else:
+        if not recipe.network.fits_stages:
+            draft.choose("model.network.name", recipe.network.name, "this network takes the job's arguments")
         geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
+    if recipe.lost:
+        field = "model.network" if draft.has_chosen("model.network") else "model.network.name"
+        draft.note_loss(
+            field, f"the {'pretrained' if recipe.lost.weights else 'usual'} {recipe.lost.name}", recipe.cause
+        )
     complete_batch_norms(draft)
     state_ceilings(draft, pool)
     choose_mirror(draft, pool, geometry)

@@ -18,12 +18,12 @@ from fedward_autoconfig.segmentation.transfers import (
     FEWEST_ROUNDS,
     affordable_rounds,
     choose_encoding,
-    protects_updates,
 )
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
-from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
-from fedward_autoconfig.training.momentum import MOMENTUM_REASON, MOMENTUM_ROUNDS, server_momentum
+from fedward_autoconfig.training.methods import ROBUST_RULES
+from fedward_autoconfig.training.momentum import MOMENTUM_ROUNDS, choose_momentum
+from fedward_autoconfig.training.private_sums import choose_secure_sum
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.networks.row import Tuning
@@ -43,6 +43,7 @@ _FULL_STEPS = 250_000
 """Steps of all sites together at full effort: as many as nnU-Net takes."""
 _PRIVATE_EPOCHS = 50
 """The most epochs with differential privacy, where each further epoch adds noise or ε."""
+_FEWEST_PRIVATE_EPOCHS = 5
 _HEAD_EPOCHS = 15
 """The most epochs of a private linear head, which gains nothing from more."""
 _EVALUATION_SHARE = 0.1
@@ -55,25 +56,17 @@ _WORK_PER_CASE = 2e8
 """The fixed cost of evaluating a case: single windows use a CPU poorly, and distances between surfaces take time."""
 _UNEQUAL_SITES = 1.5
 """Sites count as unequal if the largest has more than this many times the cases of the average site."""
-_LEAST_EPOCH_SHARE = 1 / 3
-"""A round is lengthened to one epoch only if it would cover at least this share of one."""
 _MOST_EPOCHS = 1000
 _MOST_RATE = 5e-3
 _MOST_SHARING_RATE = 2
-_MANY_SITES = 5
-"""From this many effective sites on, momentum at the server no longer makes up for averaging."""
-_MANY_SITES_WORK = 1.3
-"""The factor by which the compute budget grows if many sites share it, since each of them then takes few steps."""
-_MANY_SITES_LOGIT_SCALE = 4
-_DOMINANT_SITE = 2
-"""A site dominates if it has more than this many times the cases of the average site."""
-_ROOT_EXPONENT = 0.5
-_ROOT_SERVER_RATE = 1.5
-"""Weights by the root of the cases favour sites with few steps. This rate makes up for their shorter updates."""
+_LOGIT_SCALE = 4
+_MOST_SITES_FACTOR = 2
+_SITES_AT_USUAL_RATE = 2.25
+"""Up to this many effective sites, momentum at the server makes up for averaging by itself."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Recipe:
+class _Schedule:
     """The constants from which a job's training schedule is computed, for the effort `quick` or `full`.
 
     Attributes:
@@ -84,9 +77,7 @@ class _Recipe:
         round_steps: Fewest steps of the largest site in a round.
         work_per_second: The speed of a slow machine, in the unit of `Topology.work`. It sets a round's deadline.
         longest_round: Most steps of all sites in a round, so that enough rounds are left for momentum at the server.
-        prefers_epochs: Whether each site works in proportion to its cases, if a round is long enough for that.
-        work: The factor on the number of steps that a quick training can afford.
-        encoder_factor: The factor on the learning rate of a pretrained network with a `Tuning`.
+        fewest_epochs: The sites work in proportion to their cases if the whole job has at least this many epochs.
     """
 
     learning_rate: float
@@ -95,68 +86,79 @@ class _Recipe:
     rounds: int
     round_steps: int
     work_per_second: float
+    fewest_epochs: float
     longest_round: float = math.inf
-    prefers_epochs: bool = False
-    work: float = 1.0
-    encoder_factor: float = 1.0
 
 
-_RECIPES = {
-    "quick": _Recipe(
+_SCHEDULES = {
+    "quick": _Schedule(
         learning_rate=5e-3,
         decay="cosine",
         passes=100,
         rounds=30,
         round_steps=20,
         work_per_second=3e9,
-        prefers_epochs=True,
+        fewest_epochs=10,
     ),
-    "full": _Recipe(
-        learning_rate=1e-3, decay="polynomial", passes=3000, rounds=500, round_steps=50, work_per_second=5e11
+    "full": _Schedule(
+        learning_rate=1e-3,
+        decay="polynomial",
+        passes=3000,
+        rounds=500,
+        round_steps=50,
+        work_per_second=5e11,
+        fewest_epochs=FEWEST_ROUNDS,
     ),
 }
 
 
 def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) -> None:
     """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
-    recipe = _RECIPES[draft.effort]
+    schedule = _SCHEDULES[draft.effort]
     samples = draft.training_samples(pool.sites.values())
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
-    if _has_sparse_vector(draft):
-        if draft.get("model.initial") is None:  # another factor would change the earlier model's predictions
-            _choose_logit_scale(draft, sparse_vector.LOGIT_SCALE)
-        recipe = replace(recipe, decay="constant", rounds=sparse_vector.ROUNDS, round_steps=1, prefers_epochs=False)
-    elif draft.is_quick and _uses_muon(draft):
-        longest = _affordable_steps(draft, geometry) / MOMENTUM_ROUNDS
-        recipe = replace(recipe, round_steps=_MUON_ROUND_STEPS, longest_round=longest)
-        if _has_many_sites(draft, samples):
-            _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
-            recipe = replace(recipe, work=_MANY_SITES_WORK, encoder_factor=2)
-
     study = LargeStudy(draft, pool, _evaluation_work(draft, pool, geometry))
-    growth = study.growth(recipe.work * _quick_work(draft, geometry))
-    recipe = replace(recipe, work=growth * recipe.work, longest_round=growth * recipe.longest_round)
-    total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples), growth)
+    growth = study.growth(_quick_work(draft, geometry))
+    if _has_sparse_vector(draft):
+        _choose_logit_scale(draft, sparse_vector.LOGIT_SCALE)
+        schedule = replace(
+            schedule, decay="constant", rounds=sparse_vector.ROUNDS, round_steps=1, fewest_epochs=math.inf
+        )
+    elif _starts_from_tuned_encoder(draft):
+        _choose_logit_scale(draft, _LOGIT_SCALE)
+    if draft.is_private:
+        schedule = replace(schedule, fewest_epochs=_FEWEST_PRIVATE_EPOCHS)
+    elif draft.is_quick and not draft.has_noise:
+        round_steps = _MUON_ROUND_STEPS if _uses_muon(draft) else schedule.round_steps
+        longest = growth * _affordable_steps(draft, geometry) / MOMENTUM_ROUNDS
+        schedule = replace(schedule, round_steps=round_steps, longest_round=longest)
+
+    total_steps, limit = _total_steps(draft, schedule, geometry, sum(samples), growth)
+    if not (draft.is_quick or draft.has_noise):
+        schedule = replace(schedule, longest_round=total_steps / FEWEST_ROUNDS)
     choose_encoding(draft, geometry)
-    most_rounds = _most_rounds(draft, recipe, geometry, total_steps / len(samples))
-    if not draft.is_quick and _allows_unequal_steps(draft) and _gains_from_epochs(pool, samples):
-        epochs = total_steps / sum(epoch_steps)
-        epoch_rounds = _most_rounds(draft, recipe, geometry, epochs * max(epoch_steps))
-        if epochs >= FEWEST_ROUNDS and epochs / epoch_rounds >= _LEAST_EPOCH_SHARE:
-            recipe = replace(recipe, prefers_epochs=True)
-            most_rounds = epoch_rounds
-    steps = _choose_round_length(draft, replace(recipe, rounds=most_rounds), epoch_steps, total_steps)
-    _explain_waiting(draft, steps, spares_link=most_rounds < recipe.rounds and max(steps) > recipe.round_steps)
-    rounds = max(1, min(round(total_steps / sum(steps)), 2 * recipe.rounds))
+    epochs = total_steps / sum(epoch_steps)
+    obstacle = _obstacle_to_epochs(draft, pool)
+    uses_epochs = epochs >= schedule.fewest_epochs and obstacle is None
+    busiest = epochs * max(epoch_steps) if uses_epochs else total_steps / len(samples)
+    most_rounds = min(schedule.rounds, affordable_rounds(draft, geometry, busiest) or schedule.rounds)
+    steps = _choose_round_length(
+        draft, replace(schedule, rounds=most_rounds), epoch_steps, total_steps, uses_epochs=uses_epochs
+    )
+    if obstacle and epochs >= schedule.fewest_epochs:
+        draft.explain("training.localSteps", obstacle)
+    _explain_waiting(draft, steps, spares_link=most_rounds < schedule.rounds and max(steps) > schedule.round_steps)
+    rounds = max(1, min(round(total_steps / sum(steps)), 2 * schedule.rounds))
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 
-    _choose_optimizer(draft, recipe)
+    _choose_optimizer(draft, schedule, samples)
     if draft.is_quick and draft.get("training.amp") is not False and draft.network.gains_from_bfloat16:
         draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
     if _has_sparse_vector(draft):
         sparse_vector.choose_sparse_vector(draft, samples, rounds)
     else:
         _choose_aggregation(draft, samples, steps, rounds)
+    choose_secure_sum(draft, samples)
     # At full effort, a tiny site's short rounds must not cost the large sites their warm-up.
     warmup = min(10, (min(steps) if draft.is_quick or draft.has_noise else int(fmean(steps))) // 5)
     draft.choose("training.warmupSteps", warmup, "the optimiser starts each round without history")
@@ -169,65 +171,41 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     study.choose_scoring(rounds, training_work)
     draft.choose("evaluation.every", every, reason)
 
-    seconds = (training_work + evaluation_work) / recipe.work_per_second
+    seconds = (training_work + evaluation_work) / schedule.work_per_second
     hours = min(math.ceil(5 * seconds / 3600), 9999)
     machine = "CPU core" if draft.is_quick else "GPU"
     draft.choose("rounds.deadline", f"{hours}h", f"ample for a round even if all sites share one slow {machine}")
 
 
-def _most_rounds(draft: Draft, recipe: _Recipe, geometry: Geometry, site_steps: float) -> int:
-    return min(recipe.rounds, affordable_rounds(draft, geometry, site_steps) or recipe.rounds)
-
-
-def _allows_unequal_steps(draft: Draft) -> bool:
-    """Return whether the largest site may take many times as long as the others, and send a much longer update.
-
-    A given deadline could leave that site out of every round, and a robust rule would treat its update as an outlier.
-    """
-    is_robust = draft.get("aggregation.algorithm") in (*RULES_WITHOUT_A_MEAN, "NormClippedMean")
-    return not (is_robust or protects_updates(draft) or draft.get("rounds.deadline"))
-
-
-def _gains_from_epochs(pool: CombinedStatistics, samples: list[int]) -> bool:
-    """Return whether steps in proportion to the cases are worth the wait for the largest site.
-
-    They are not if that site lacks a label, which the other sites would then have few steps to teach.
-    """
+def _obstacle_to_epochs(draft: Draft, pool: CombinedStatistics) -> str | None:
+    """Return why the largest site must not take more steps than the others, or None if it may."""
+    if draft.is_private:  # equal steps would cost the patients of a small site more privacy
+        return None
+    if draft.get("aggregation.algorithm") in ROBUST_RULES:
+        return "a robust aggregation would take the longer update of a large site for an outlier"
+    if draft.has_noise and not draft.is_quick:
+        return "the job's filter limits all updates to the same length"
     largest, *others = (
         {label_name(each.name) for each in site.labels if each.drawn and each.cases != 0}
         for site in pool.sites.values()
     )
-    has_all_labels = all(labels <= {*largest, "ignore"} for labels in others)
-    return has_all_labels and max(samples) > _UNEQUAL_SITES * fmean(samples)
+    if any(labels - {*largest, "ignore"} for labels in others):
+        return "the largest site lacks a label, which the others need steps to teach"
+    return None
 
 
-def _has_many_sites(draft: Draft, weights: Sequence[float]) -> bool:
-    """Return whether the job has so many sites that its schedule must make up for the few steps that each takes.
+def _starts_from_tuned_encoder(draft: Draft) -> bool:
+    """Return whether a job without noise trains a new model whose pretrained network has measured settings."""
+    return _pretrained_tuning(draft) is not None and draft.get("model.initial") is None and not draft.has_noise
 
-    Sites are counted by Kish's effective sample size, so a small one counts for less than one. The result is False for
-    a job that starts from `model.initial`, or whose trainers may not support a factor on the logits.
+
+def _sites_factor(samples: Sequence[int]) -> float:
+    """Return the factor on the learning rate that makes up for the few steps that each of many sites takes.
+
+    Sites are counted by Kish's effective sample size, so a small one counts for less than one.
     """
-    return (
-        draft.can_use(Capability.LOGIT_SCALE)
-        and draft.get("model.initial") is None
-        and sum(weights) ** 2 >= _MANY_SITES * sum(weight**2 for weight in weights)
-    )
-
-
-def _needs_root_weights(draft: Draft, samples: list[int]) -> bool:
-    """Return whether the sites should count by the square root of their cases, because one of them dominates.
-
-    With epochs, a site's size counts twice: in its steps, and in its weight. The job must also have many
-    sites by the roots, but not by the cases. The gain was measured only for plain, quick jobs with Muon.
-    """
-    has_own_weights = draft.get("aggregation") is not None or draft.get("training.weightCap") is not None
-    if has_own_weights or protects_updates(draft) or not draft.can_use(Capability.WEIGHT_EXPONENT):
-        return False
-    if not (draft.is_quick and _uses_muon(draft)) or draft.get("training.localSteps"):
-        return False
-    roots = [count**_ROOT_EXPONENT for count in samples]
-    is_dominated = max(samples) > _DOMINANT_SITE * fmean(samples)
-    return is_dominated and _has_many_sites(draft, roots) and not _has_many_sites(draft, samples)
+    sites = sum(samples) ** 2 / sum(count**2 for count in samples)
+    return min(max(1, math.sqrt(sites / _SITES_AT_USUAL_RATE)), _MOST_SITES_FACTOR)
 
 
 def _has_sparse_vector(draft: Draft) -> bool:
@@ -236,19 +214,23 @@ def _has_sparse_vector(draft: Draft) -> bool:
 
 
 def _choose_logit_scale(draft: Draft, scale: int) -> None:
-    reason = "each site takes few steps, in which the network could not otherwise learn confident predictions"
-    draft.choose("model.network.args.logit_scale", scale, reason)
+    # Another factor would change an earlier model's predictions.
+    if draft.get("model.initial") is None and draft.can_use(Capability.LOGIT_SCALE):
+        reason = "the network then needs fewer steps to learn confident predictions"
+        draft.choose("model.network.args.logit_scale", scale, reason)
 
 
-def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int, growth: float) -> tuple[float, str]:
+def _total_steps(
+    draft: Draft, schedule: _Schedule, geometry: Geometry, samples: int, growth: float
+) -> tuple[float, str]:
     """Return the number of optimiser steps of all sites together in the whole job, and the reason for that number."""
     epoch = samples / geometry.batch_size
-    limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
+    limits = [(schedule.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
     if draft.is_quick:
         reason = "the budget of a short training on two CPU cores"
         if growth > 1:
             reason = f"{growth:.2g} times {reason}, for so many cases and labels"
-        limits.append((recipe.work * _affordable_steps(draft, geometry), reason))
+        limits.append((growth * _affordable_steps(draft, geometry), reason))
     else:
         limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
     if draft.is_private:
@@ -269,30 +251,30 @@ def _quick_work(draft: Draft, geometry: Geometry) -> float:
     return _WHOLE_SCAN_WORK if sees_whole_scans and not draft.has_noise else _QUICK_WORK
 
 
-def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], total_steps: float) -> list[int]:
+def _choose_round_length(
+    draft: Draft, schedule: _Schedule, epoch_steps: list[int], total_steps: float, *, uses_epochs: bool
+) -> list[int]:
     """Choose `training.localEpochs` or `training.localSteps`, unless the job sets one of them.
 
     Return each site's number of optimiser steps in a round.
     """
     if draft.get("training.localEpochs") is None and draft.get("training.localSteps") is None:
-        round_steps = total_steps / recipe.rounds
+        round_steps = total_steps / schedule.rounds
         epochs = round_steps / sum(epoch_steps)
         if draft.is_private:
-            uses_epochs = total_steps >= 5 * sum(epoch_steps)
             reason = "the patients of small and of large sites are used equally often"
         else:
-            uses_epochs = recipe.prefers_epochs and epochs >= _LEAST_EPOCH_SHARE
             reason = "each site works in proportion to its cases, and the models are averaged often"
-        most_epochs = int(min(recipe.longest_round / sum(epoch_steps), _MOST_EPOCHS))
-        if uses_epochs and most_epochs:
-            fewest = math.ceil(recipe.round_steps / max(epoch_steps)) if not draft.is_private else 1
+        most_epochs = max(1, int(min(schedule.longest_round / sum(epoch_steps), _MOST_EPOCHS)))
+        if uses_epochs:
+            fewest = math.ceil(schedule.round_steps / max(epoch_steps)) if not draft.is_private else 1
             draft.choose("training.localEpochs", min(max(fewest, round(epochs)), most_epochs), reason)
         else:
             site_steps = total_steps / len(epoch_steps)
-            most = max(_SHORTEST_ROUND, recipe.longest_round / len(epoch_steps))
-            fewest = int(min(recipe.round_steps, math.ceil(site_steps / 5), most))
+            most = max(_SHORTEST_ROUND, schedule.longest_round / len(epoch_steps))
+            fewest = int(min(schedule.round_steps, math.ceil(site_steps / 5), most))
             reason = "the same at every site, so that none waits and the models are averaged often"
-            draft.choose("training.localSteps", max(fewest, round(site_steps / recipe.rounds)), reason)
+            draft.choose("training.localSteps", max(fewest, round(site_steps / schedule.rounds)), reason)
     return [draft.get("training.localSteps") or draft.get("training.localEpochs") * steps for steps in epoch_steps]
 
 
@@ -306,7 +288,7 @@ def _explain_waiting(draft: Draft, steps: list[int], *, spares_link: bool) -> No
         draft.explain(field, cost)
 
 
-def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
+def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int]) -> None:
     if _uses_muon(draft):
         draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
     name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
@@ -318,21 +300,25 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
     elif tuning := _pretrained_tuning(draft):
         reason = "larger steps erase what the encoder has learnt; the decoder gets twice this rate"
-        draft.choose("training.optimizer.lr", recipe.encoder_factor * tuning.encoder_rate, reason)
+        factor = _sites_factor(samples) if _starts_from_tuned_encoder(draft) else 1
+        rate = float(f"{factor * tuning.encoder_rate:.2g}")
+        if rate > tuning.encoder_rate:
+            reason = f"more than a single site's {tuning.encoder_rate:g}, because {len(samples)} sites share the steps"
+        draft.choose("training.optimizer.lr", rate, reason)
     elif only_refines(draft) or draft.get("model.network.pretrained") is not None:
-        draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
+        draft.choose("training.optimizer.lr", schedule.learning_rate / 5, "small steps preserve the initial weights")
     elif (narrowing := _narrowing(draft)) > 1:
         reason = "Adam's best rate grows as a network gets narrower"
-        draft.choose("training.optimizer.lr", min(narrowing * recipe.learning_rate, _MOST_RATE), reason)
+        draft.choose("training.optimizer.lr", min(narrowing * schedule.learning_rate, _MOST_RATE), reason)
     else:
-        draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
+        draft.choose("training.optimizer.lr", schedule.learning_rate, f"for a U-Net at {draft.effort} effort")
     draft.choose("training.optimizer.weightDecay", 0.01 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
     reason = (
         "the server shortens the steps"
-        if recipe.decay == "constant"
+        if schedule.decay == "constant"
         else "small last steps let the sites' models converge"
     )
-    draft.choose("training.optimizer.schedule", recipe.decay, reason)
+    draft.choose("training.optimizer.schedule", schedule.decay, reason)
 
 
 def _pretrained_tuning(draft: Draft) -> Tuning | None:
@@ -369,18 +355,11 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     # That was measured to be harmless for the slice networks alone.
     norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
     has_instance_norm = draft.network.has_instance_norm and "instance" in norm
-    is_suitable = has_instance_norm or draft.has_slice_network
-    if is_suitable and (momentum := server_momentum(draft, samples, steps, rounds)):
-        reason = MOMENTUM_REASON
-        rule = {"algorithm": "FedAvgM", "serverMomentum": momentum}
-        if _uses_muon(draft) and (rate := _sharing_rate(draft)) > 1:
-            rule["serverLearningRate"] = rate
-            reason += ", and the server's rate for the values that the filter percentile drops"
-        elif _needs_root_weights(draft, samples):
-            rule |= {"weightExponent": _ROOT_EXPONENT, "serverLearningRate": _ROOT_SERVER_RATE}
-            reason += "; large sites already take more steps, so each counts by the square root of its cases"
-            _choose_logit_scale(draft, _MANY_SITES_LOGIT_SCALE)
-        draft.choose("aggregation", rule, reason)
+    choose_momentum(draft, samples, steps, rounds, suits=has_instance_norm or draft.has_slice_network)
+    if draft.get("aggregation.algorithm") == "FedAvgM" and _uses_muon(draft) and (rate := _sharing_rate(draft)) > 1:
+        draft.choose(
+            "aggregation.serverLearningRate", rate, "it makes up for the values that the filter percentile drops"
+        )
 
 
 def _sharing_rate(draft: Draft) -> float:
@@ -411,5 +390,5 @@ def _evaluation_work(draft: Draft, pool: CombinedStatistics, geometry: Geometry)
         windows *= 2
     scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
     # Metrics run on a CPU, so they cost a GPU as much as it could compute in that time.
-    scoring *= _RECIPES[draft.effort].work_per_second / _RECIPES["quick"].work_per_second
+    scoring *= _SCHEDULES[draft.effort].work_per_second / _SCHEDULES["quick"].work_per_second
     return windows * geometry.crop_work / 3 + scoring + _WORK_PER_CASE

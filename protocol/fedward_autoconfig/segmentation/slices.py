@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.geometry import (
@@ -14,12 +14,11 @@ from fedward_autoconfig.segmentation.geometry import (
     feature_capacity,
 )
 from fedward_autoconfig.segmentation.magnification import at_one_size, differs_in_resolution
+from fedward_autoconfig.segmentation.networks import foreign_settings
 from fedward_autoconfig.segmentation.resolution import Grid, ceilings, trained_labels
-from fedward_autoconfig.segmentation.sparse_vector import suits_sparse_vector
 from fedward_autoconfig.segmentation.topology import Size
 from fedward_autoconfig.spec.capabilities import Capability
-from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
-from fedward_autoconfig.training.methods import keeps_batch_norms
+from fedward_autoconfig.spec.draft import NOISY_FILTERS, ConfigurationError, Draft, show_size
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, FALLBACK_SLICE_NETWORK, network_named
@@ -72,6 +71,7 @@ _SHRINKING = 1.2
 """Ratio of pixels from which resizing counts as making a picture smaller."""
 _BATCH_SIZE = 8
 _PRIVATE_BATCH_SIZE = 16
+_HEAD = ["head.*"]
 _FEATURES_PER_PIXEL = 210
 _WORK_PER_OUTPUT = 150
 """The cost of each output for each pixel, on top of the network's `work_per_pixel`.
@@ -80,34 +80,10 @@ Both costs are in the unit of `Topology.work`, and follow the CPU time of a step
 """
 
 
-def uses_slices(draft: Draft, pool: CombinedStatistics) -> bool:
-    """Return whether the job trains a 2D network on slices, because it names one or because that suits its data."""
-    if draft.get("model.network") is not None:
-        return draft.has_slice_network
-    if draft.starts_from_resnet:
-        return True
-    # These were chosen with a DynUNet in mind, or name its tensors.
-    given = ["training.patch", "model.initial", "model.trainable"]
-    if draft.has_noise or not keeps_batch_norms(draft):
-        given.append("model.local")
-    if any(draft.get(field) not in (None, []) for field in given) or "exclude" in draft.filters:
-        return False
-    if not draft.can_use(Capability.SLICE_NETWORKS):
-        return False
-    # Noise on millions of parameters would erase the pretraining, unless the server limits it.
-    if draft.has_noise and not (_trains_only_a_head(draft, pool) or suits_sparse_vector(draft)):
-        return False
-    if not draft.is_quick and (draft.has_noise or not draft.has_pretrained):
-        return False
-    return suits_slices(draft, pool)
-
-
 def suits_slices(draft: Draft, pool: CombinedStatistics) -> bool:
     """Return whether the scans are better segmented slice by slice than by a 3D network."""
-    across = _slice_axis(draft, pool)
+    across = _own_slice_axis(pool)
     plane = _plane(pool, across)
-    if not _keeps_slices(draft, pool, across):
-        return False
     shape = pool.shape(pool.spacing)
     return not _suits_3d(draft, pool, across) and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
 
@@ -126,30 +102,46 @@ def _suits_3d(draft: Draft, pool: CombinedStatistics, across: int | None) -> boo
     return not _is_thick(pool, across) or shape[across] > _MOST_THICK_SLICES
 
 
-def _keeps_slices(draft: Draft, pool: CombinedStatistics, across: int | None) -> bool:
-    """Return whether the job's `training.spacing`, if set, is close to the scans' own along the slice axis `across`.
-
-    A 2D network could not honour another value, because it does not resample between slices.
-    """
+def grid_obstacles(draft: Draft, pool: CombinedStatistics) -> Iterator[str]:
+    """Yield each reason why a 2D network cannot take the job's patch or spacing, as a clause to follow "because"."""
     check_dimensions(draft, pool)
-    given = draft.get("training.spacing")
-    if given is None or across is None:
-        return True
-    return bool(1 / _NOTABLE_RATIO <= given[across] / pool.spacing[across] <= _NOTABLE_RATIO)
+    across = _slice_axis(draft, pool)
+    if patch := draft.get("training.patch"):
+        if across is not None and patch[across] > 1:
+            yield f"it sees one slice at a time, and training.patch has {patch[across]} instead of 1"
+        if any(patch[axis] % _MULTIPLE or patch[axis] == _MULTIPLE for axis in _plane(pool, across)):
+            yield f"it needs a training.patch in multiples of {_MULTIPLE}, from {2 * _MULTIPLE} on"
+    spacing = draft.get("training.spacing")
+    if spacing and across is not None:
+        own = pool.spacing[across]
+        if not 1 / _NOTABLE_RATIO <= spacing[across] / own <= _NOTABLE_RATIO:
+            yield f"it keeps the slices {own:.3g} mm apart, and training.spacing has {spacing[across]:g}"
 
 
 def _is_thick(pool: CombinedStatistics, across: int) -> bool:
     return all(pool.spacing[across] >= _THICK_SLICES * pool.spacing[axis] for axis in _plane(pool, across))
 
 
-def _trains_only_a_head(draft: Draft, pool: CombinedStatistics) -> bool:
+def trains_only_a_head(draft: Draft, pool: CombinedStatistics) -> bool:
     """Return whether a differentially private job trains only a linear head on a frozen, pretrained encoder.
 
-    This is chosen only for 2D images, because its benefit was measured only for them.
+    This serves jobs that cannot have a DINOv2Probe. Its benefit was measured only for 2D images.
     """
     has_encoder = draft.has_pretrained or draft.starts_from_resnet
-    is_open = draft.get("model.network") is None and draft.get("model.trainable") is None
-    return draft.is_private and not draft.filters and has_encoder and is_open and pool.dimensions == 2
+    is_open = draft.get("model.network.name") is None and draft.get("model.trainable") in (None, _HEAD)
+    has_other_noise = bool(draft.filters & NOISY_FILTERS)
+    return draft.is_private and not has_other_noise and has_encoder and is_open and pool.dimensions == 2
+
+
+def slice_network(draft: Draft, pool: CombinedStatistics) -> BuiltInNetwork:
+    """Return the 2D U-Net for a job that names none."""
+    # The default has no linear head, and was not measured from random weights.
+    needs_fallback = trains_only_a_head(draft, pool) or draft.starts_from_resnet or not draft.has_pretrained
+    if needs_fallback or not draft.can_use(DEFAULT_SLICE_NETWORK):
+        return FALLBACK_SLICE_NETWORK
+    if foreign_settings(draft, DEFAULT_SLICE_NETWORK) and not foreign_settings(draft, FALLBACK_SLICE_NETWORK):
+        return FALLBACK_SLICE_NETWORK
+    return DEFAULT_SLICE_NETWORK
 
 
 def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_gib: float) -> Geometry:
@@ -157,10 +149,10 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
     check_dimensions(draft, pool)
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
-    trains_only_a_head = _trains_only_a_head(draft, pool)
-    slices = _choose_network(draft, pool, across, is_linear=trains_only_a_head).slices
+    is_linear = trains_only_a_head(draft, pool)
+    slices = _choose_network(draft, pool, across).slices
     assert slices is not None
-    if trains_only_a_head:
+    if is_linear:
         _choose_private_head(draft)
 
     if _resizes(draft, pool):
@@ -172,7 +164,10 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
         shape = tuple(draft.get("training.pictureSize") or ()) or _resized_shape(draft, pool)
     else:
         shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
-    reason = f"as much of the median slice ({show_size(shape[axis] for axis in plane)} pixels) as the effort allows"
+    size = show_size(shape[axis] for axis in plane)
+    reason = f"as much of the median slice as the effort allows; after resampling, that slice has {size} pixels"
+    if draft.get("training.resize") and not draft.get("training.pictureSize"):
+        reason = "each picture is resized to this, which has about the usual proportions and suits the effort"
     patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
     if any(patch[axis] % _MULTIPLE for axis in plane):
         raise ConfigurationError(f"training.patch must be a multiple of {_MULTIPLE} within a slice; change it")
@@ -181,10 +176,12 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
         shape = patch
     pixels = math.prod(patch)
     fitting = int(feature_capacity(draft, memory_gib, dimensions=2) / (pixels * (_FEATURES_PER_PIXEL + outputs)))
-    if not fitting and draft.get("training.batchSize") is None:
+    if not fitting and draft.get("training.batchSize") is None and draft.has_chosen("training.patch"):
         raise ConfigurationError("no crop fits the memory; raise model.auto.memory, or set a smaller training.patch")
     reason = "batch normalisation needs several crops" if fitting >= _BATCH_SIZE else "as many as fit the memory"
-    batch_size = draft.choose("training.batchSize", min(_BATCH_SIZE, fitting), reason)
+    if not fitting:
+        reason = "even one crop of this patch may not fit the memory"
+    batch_size = draft.choose("training.batchSize", max(1, min(_BATCH_SIZE, fitting)), reason)
     return Geometry(shape, patch, batch_size, outputs, pixels * (slices.work_per_pixel + _WORK_PER_OUTPUT * outputs))
 
 
@@ -216,8 +213,12 @@ def _slice_axis(draft: Draft, pool: CombinedStatistics) -> int | None:
     patch = list(draft.get("training.patch") or ())
     if given is None and patch.count(1) == 1:
         return patch.index(1)
-    if given is not None:
-        return given
+    return _own_slice_axis(pool) if given is None else given
+
+
+def _own_slice_axis(pool: CombinedStatistics) -> int | None:
+    if pool.dimensions == 2:
+        return None
     *_, second, coarsest = sorted(range(3), key=lambda axis: pool.spacing[axis])
     return coarsest if pool.spacing[coarsest] > _NOTABLE_RATIO * pool.spacing[second] else 2
 
@@ -226,21 +227,17 @@ def _plane(pool: CombinedStatistics, across: int | None) -> list[int]:
     return [axis for axis in range(pool.dimensions) if axis != across]
 
 
-def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None, *, is_linear: bool) -> BuiltInNetwork:
-    is_given = draft.get("model.network") is not None
+def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None) -> BuiltInNetwork:
+    is_given = draft.get("model.network.name") is not None
     reason = "a 2D U-Net on a pretrained encoder learns most from the few pictures of a study"
     if across is not None and _is_thick(pool, across):
         ratio = pool.spacing[across] / max(pool.spacing[axis] for axis in _plane(pool, across))
         reason = f"slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
     elif across is not None:
         reason = "an affordable 3D crop would show too little of a scan, so a 2D network segments one slice at a time"
-    # The default has no linear head, and was not measured from random weights.
-    needs_fallback = is_linear or draft.starts_from_resnet or not draft.has_pretrained
-    if not needs_fallback and (obstacle := draft.capabilities.obstacle_to(DEFAULT_SLICE_NETWORK)):
-        needs_fallback = True
+    if obstacle := draft.capabilities.obstacle_to(DEFAULT_SLICE_NETWORK):
         reason += f"; no {DEFAULT_SLICE_NETWORK.name} is considered, because {obstacle.cause}"
-    proposed = FALLBACK_SLICE_NETWORK if needs_fallback else DEFAULT_SLICE_NETWORK
-    network = network_named(draft.choose("model.network.name", proposed.name, reason))
+    network = network_named(draft.choose("model.network.name", slice_network(draft, pool).name, reason))
     if across is not None:
         draft.choose(
             "model.network.args.slice_axis", across, "the axis with a clearly larger spacing, or else foot-head"
@@ -255,7 +252,7 @@ def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None, 
 def _choose_private_head(draft: Draft) -> None:
     reason = "every trained parameter receives noise, so only a linear head on the frozen encoder trains"
     draft.choose("model.network.args.linear", True, reason)
-    draft.choose("model.trainable", ["head.*"], reason)
+    draft.choose("model.trainable", _HEAD, reason)
     draft.choose("training.batchSize", _PRIVATE_BATCH_SIZE, "larger batches dilute the noise")
 
 
@@ -263,17 +260,24 @@ def _resizes(draft: Draft, pool: CombinedStatistics) -> bool:
     """Return whether all 2D images should be resized to one size instead of being resampled to one spacing.
 
     That is so if some site's images have no physical spacing, the images have no wide border of zeros, and shrinking
-    them preserves the labels. A patch or spacing that the user has set rules it out.
+    them preserves the labels. A smaller patch must preserve them too, or else it is cut from the images.
     """
     if pool.is_masked or not _may_resize(draft, pool):
         return False
     size = _resized_shape(draft, pool)
+    patch = draft.get("training.patch")
+    is_smaller = patch and math.prod(patch) < math.prod(_patch(draft, size, (0, 1)))
+    return _bears_resizing(draft, pool, size) and (not is_smaller or _bears_resizing(draft, pool, tuple(patch)))
+
+
+def _bears_resizing(draft: Draft, pool: CombinedStatistics, size: Size) -> bool:
     shrunk = [site for site in pool.sites.values() if _pixels(site) > _SHRINKING * math.prod(size)]
     return all(_keeps_labels(draft, site, Grid(size=size)) for site in shrunk)
 
 
 def _may_resize(draft: Draft, pool: CombinedStatistics) -> bool:
-    is_open = all(draft.get(field) is None for field in ("training.patch", "training.spacing"))
+    has_earlier_grid = draft.get("model.initial") is not None and draft.get("training.patch") is not None
+    is_open = draft.get("training.spacing") is None and not has_earlier_grid
     return is_open and any(site.is_in_pixels for site in pool.sites.values())
 
 
@@ -282,7 +286,7 @@ def _needs_one_size(draft: Draft, pool: CombinedStatistics) -> bool:
 
     Otherwise the same structures would appear large at one site and small at another.
     """
-    is_open = draft.get("training.resize") is None and _may_resize(draft, pool)
+    is_open = draft.get("training.resize") is not False and _may_resize(draft, pool)
     if not (is_open and draft.can_use(Capability.PICTURE_SIZE)):
         return False
     return differs_in_resolution(draft.get("data.regions"), pool)

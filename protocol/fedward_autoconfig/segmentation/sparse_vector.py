@@ -22,6 +22,7 @@ ROUNDS = 60
 """The number of rounds. Each has noise of its own, so many short rounds average it out better than a few long ones."""
 LOGIT_SCALE = 8
 """The factor on the logits. Without it, the small steps that the noise allows give no confident predictions."""
+TRAINED_TENSORS = ("*.weight", "*.bias")
 _CLIP = 0.01
 _RMS_IN_CLIPS = 3
 _NOISE = 0.038
@@ -59,7 +60,7 @@ def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> N
     `samples` holds each site's number of training cases.
     """
     reason = "noise would ruin the statistics of batch normalisation, so they keep their first values"
-    draft.choose("model.trainable", ["*.weight", "*.bias"], reason)
+    draft.choose("model.trainable", TRAINED_TENSORS, reason)
     rule: dict[str, Any] = draft.get("privacy.filters")[0]
     if rule.get("clip") is None:
         rule["clip"] = _CLIP

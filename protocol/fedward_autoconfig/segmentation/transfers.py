@@ -18,44 +18,47 @@ _TRANSFER_SHARE = 0.1
 """Model transfers should take at most this share of the time that training steps take."""
 FEWEST_ROUNDS = 60
 """Transfers never limit a job to fewer rounds than this, because the sites' models drift apart in long rounds."""
-_BYTES_UP_AND_DOWN = {"fp16": (2, 4), "bf16": (2, 2), "int8": (1.02, 1.02)}
+_INT8_BYTES = 1.02
 _EXACT_BYTES = 4
 
 
 def choose_encoding(draft: Draft, geometry: Geometry) -> None:
     """Set `transport.encoding` to int8 for a large model. Every site that can run an automatic job supports that."""
-    if parameters := _large_model(draft, geometry):
-        megabytes = _EXACT_BYTES * parameters / 1e6
-        reason = f"an exact update has {megabytes:.0f} MB; rounding each round's change leaves a quarter of that"
-        draft.choose("transport.encoding", "int8", reason)
+    parameters = _large_model(draft, geometry)
+    if not parameters:
+        return
+    size = f"an exact update has {_EXACT_BYTES * parameters / 1e6:.0f} MB"
+    if draft.get("aggregation.secure"):
+        draft.choose("transport.encoding", "fp32", size)
+        draft.note_loss("transport.encoding", "transfers in int8", "the masks of aggregation.secure cannot be rounded")
+    else:
+        draft.choose("transport.encoding", "int8", f"{size}; rounding each round's change leaves a quarter of that")
 
 
 def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> int | None:
     """Return the largest number of rounds for which model transfers stay short compared with the training time.
 
     `site_steps` is the busiest site's number of steps over all rounds. The result is None if no such limit applies.
+    It assumes int8, so that neither the encoding nor secure aggregation changes the training.
     """
     parameters = _large_model(draft, geometry)
-    # Longer rounds would multiply the training of a job that counts in rounds.
-    if not parameters or draft.get("rounds.count") is not None or draft.get("rounds.patience") is not None:
+    if not parameters:
         return None
-    up, down = _BYTES_UP_AND_DOWN.get(draft.get("transport.encoding"), (_EXACT_BYTES, _EXACT_BYTES))
-    transfer_s = 8 * (up + down) * parameters / (ASSUMED_MBPS * 1e6)
+    transfer_s = 2 * 8 * _INT8_BYTES * parameters / (ASSUMED_MBPS * 1e6)
     return max(FEWEST_ROUNDS, int(_TRANSFER_SHARE * site_steps * ASSUMED_STEP_S / transfer_s))
 
 
 def protects_updates(draft: Draft) -> bool:
-    """Return whether the job has noise, filters or secure aggregation, whose limits suit a usual round's change."""
+    """Return whether the job has noise, filters or secure aggregation. No rule uses this released name."""
     return bool(draft.has_noise or draft.filters or draft.get("aggregation.secure"))
 
 
 def _large_model(draft: Draft, geometry: Geometry) -> int | None:
     """Return the model's number of parameters if the job's transfers are worth reducing; otherwise None.
 
-    They are if the model is large, all of its layers are trained, the effort is `full`, and the job has no noise,
-    filters or secure aggregation. Masked updates cannot be rounded.
+    They are if the model is large, all of its layers are trained, the effort is `full`, and the job has no noise.
     """
     sends_less = draft.only_evaluates or draft.get("model.trainable") is not None
-    if draft.is_quick or protects_updates(draft) or sends_less or (geometry.parameters or 0) < _LARGE_MODEL:
+    if draft.is_quick or draft.has_noise or sends_less or (geometry.parameters or 0) < _LARGE_MODEL:
         return None
     return geometry.parameters

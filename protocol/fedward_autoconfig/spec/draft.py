@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -18,6 +19,7 @@ from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
 
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
+NOISY_FILTERS = frozenset({"gaussianNoise", "svt"})
 
 
 class ConfigurationError(ValueError):
@@ -37,6 +39,11 @@ class Choice:
     field: str
     value: Any
     reason: str
+
+    @property
+    def loss(self) -> str:
+        """The part of its recipe that the job has lost with this choice, and why; empty if there is none."""
+        return loss_in(self.reason)
 
 
 class Draft:
@@ -96,7 +103,7 @@ class Draft:
     @property
     def has_noise(self) -> bool:
         """Whether differential privacy or a filter of the job adds noise to the updates."""
-        return self.is_private or not self.filters.isdisjoint({"gaussianNoise", "svt"})
+        return self.is_private or not self.filters.isdisjoint(NOISY_FILTERS)
 
     @property
     def network(self) -> BuiltInNetwork:
@@ -194,6 +201,16 @@ class Draft:
         self.choices = [
             replace(each, reason=f"{each.reason}; {text}") if each.field == field else each for each in self.choices
         ]
+
+    def note_loss(self, field: str, lost: str, cause: str) -> None:
+        """End the reason for a chosen value with a part of its recipe that the job cannot have, and the cause."""
+        self.explain(field, f"without {lost}, because {cause}")
+
+
+def loss_in(reason: str) -> str:
+    """Return what `Draft.note_loss` has added to a reason, or an empty text if the job has lost nothing."""
+    found = re.search(r"(?:^|; )(without [^;]*, because .*)", reason)
+    return found[1] if found else ""
 
 
 def show_size(lengths: Iterable[float]) -> str:

@@ -10,6 +10,7 @@ BATCH_NORMS = "*.bn*"
 """The pattern in `model.local` that asks for FedBN (Li et al., 2021)."""
 
 RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
+ROBUST_RULES = (*RULES_WITHOUT_A_MEAN, "NormClippedMean")
 
 _NAMES_BATCH_NORMS = re.compile(r"(^|[.*])bn")
 

@@ -6,18 +6,52 @@ from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.methods import wants_plain_mean
 
 MOMENTUM_ROUNDS = 15
-"""In fewer rounds, momentum at the server has no time to settle."""
+"""A quick job's rounds are kept short enough for this many, so that momentum at the server has time to settle."""
 MOMENTUM_REASON = "averaging shortens the progress of a round; momentum makes up for it"
 _MOST_MOMENTUM = 0.6
+_MOST_MEMORY = 0.25
+"""A momentum of β averages over 1 / (1 - β) rounds. These are at most this share of all rounds."""
+_FIELDS_OF_FEDAVGM = ("aggregation.serverMomentum", "aggregation.serverLearningRate", "aggregation.serverSchedule")
 
 
 def server_momentum(draft: Draft, samples: list[int], steps: list[int], rounds: int) -> float:
-    """Return the momentum of FedAvgM, given each site's cases and steps in a round; 0 if the job should have none.
+    """Return the momentum of FedAvgM, given each site's cases and steps in a round; 0 if the job should have none."""
+    return 0 if draft.has_noise or wants_plain_mean(draft) else _making_up_for_averaging(samples, steps, rounds)
+
+
+def choose_momentum(draft: Draft, samples: list[int], steps: list[int], rounds: int, *, suits: bool = True) -> None:
+    """Choose `aggregation.algorithm` and `aggregation.serverMomentum`, each unless the job sets it.
+
+    Args:
+        samples: The number of training cases at each site.
+        steps: Each site's optimiser steps in a round.
+        suits: Whether the job's network gets momentum without asking for FedAvgM.
+    """
+    momentum = _making_up_for_averaging(samples, steps, rounds)
+    if suits and server_momentum(draft, samples, steps, rounds):
+        draft.choose("aggregation.algorithm", "FedAvgM", MOMENTUM_REASON)
+    if draft.get("aggregation.algorithm") == "FedAvgM":
+        reason = MOMENTUM_REASON if momentum else "with so few sites or rounds, momentum would only overshoot"
+        draft.choose("aggregation.serverMomentum", momentum, reason)
+    complete_algorithm(draft)
+    if momentum and suits and wants_plain_mean(draft) and draft.get("aggregation.algorithm") is None:
+        draft.choose("aggregation.algorithm", "FedAvg", "the method as it was published")
+        draft.note_loss("aggregation.algorithm", "momentum at the server", "FedProx and FedBN only average")
+
+
+def complete_algorithm(draft: Draft) -> None:
+    """Choose FedAvgM for a job that sets one of its fields and has no algorithm yet."""
+    if draft.get("aggregation.algorithm") is None and any(draft.get(each) is not None for each in _FIELDS_OF_FEDAVGM):
+        draft.choose("aggregation.algorithm", "FedAvgM", "the job sets a field of this algorithm")
+        draft.choose("aggregation.serverMomentum", 0.0, "the job has none without that field either")
+
+
+def _making_up_for_averaging(samples: list[int], steps: list[int], rounds: int) -> float:
+    """Return the momentum with which a round advances the model as far as pooled training would, within the limits.
 
     Averaging advances the model by the mean of the sites' steps, whereas training on the pooled data would advance it
     by their sum. A momentum of β makes up for that, because it lengthens the advance by 1 / (1 - β).
     """
-    if draft.has_noise or wants_plain_mean(draft) or rounds < MOMENTUM_ROUNDS:
-        return 0
     mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
-    return round(min(1 - mean_steps / sum(steps), _MOST_MOMENTUM), 1)
+    lengthening = max(1, min(sum(steps) / mean_steps, _MOST_MEMORY * rounds))
+    return round(min(1 - 1 / lengthening, _MOST_MOMENTUM), 2)

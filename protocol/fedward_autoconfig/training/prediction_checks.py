@@ -5,7 +5,7 @@ from __future__ import annotations
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
-from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
+from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, PROFILES
 
 
 def choose_prediction_checks(draft: Draft) -> None:
@@ -14,12 +14,15 @@ def choose_prediction_checks(draft: Draft) -> None:
     It stays off if the job uses noise or privacy filters, does not train the whole model, or aggregates by another rule
     than a mean. It also stays off if a site may be too old.
     """
-    is_protected = draft.has_noise or draft.filters or draft.get("evaluation.noise") is not None
-    is_fixed = draft.only_evaluates or draft.get("model.trainable") is not None
-    if is_protected or is_fixed or draft.get("aggregation.algorithm") in RULES_WITHOUT_A_MEAN:
+    has_noise = draft.has_noise or draft.get("evaluation.noise") is not None
+    trainable = draft.get("model.trainable")
+    is_fixed = draft.only_evaluates or (trainable is not None and not set(PROFILES) <= set(trainable))
+    if has_noise or is_fixed or not draft.can_use(Capability.COARSE_PROFILE):  # a site of 0.5 would send a covariance
         return
-    if draft.can_use(Capability.COARSE_PROFILE):  # a site of version 0.5 would send a covariance
-        reason = (
-            f"sites with {FEWEST_PROFILED_PATIENTS} training patients add statistics for predict to note unusual scans"
-        )
-        draft.choose("training.predictionChecks", True, reason)
+    if draft.filters or draft.get("aggregation.algorithm") in RULES_WITHOUT_A_MEAN:
+        field = "privacy.filters" if draft.filters else "aggregation.algorithm"
+        draft.choose("training.predictionChecks", False, "the training stays the same")
+        draft.note_loss("training.predictionChecks", "notes on unusual scans", f"{field} can distort their statistics")
+        return
+    reason = f"sites with {FEWEST_PROFILED_PATIENTS} training patients add statistics for predict to note unusual scans"
+    draft.choose("training.predictionChecks", True, reason)

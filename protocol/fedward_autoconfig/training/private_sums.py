@@ -12,13 +12,14 @@ from fedward_protocol.privacy.gaussian import gaussian_mu
 _LEAST_WEIGHT_CAP = 1024
 
 
-def signal_to_noise(draft: Draft, samples: Sequence[int], rounds: int) -> float:
+def signal_to_noise(draft: Draft, samples: Sequence[int], rounds: int, exponent: float | None = None) -> float:
     """Return the signal-to-noise ratio of the patients' summed gradients, if one round spent the whole privacy budget.
 
     Args:
         draft: A job with differential privacy.
         samples: The number of training patients at each site.
         rounds: The number of rounds to assume if the job has no `rounds.count`.
+        exponent: The power of its patients by which a site counts; None for the job's own.
     """
     private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
     parts = max(1, len(samples) - private.shared_noise.colluding_sites) if private.shared_noise else 1
@@ -26,7 +27,8 @@ def signal_to_noise(draft: Draft, samples: Sequence[int], rounds: int) -> float:
         mu = gaussian_mu(private.target_epsilon, private.delta)
     else:
         mu = math.sqrt(draft.get("rounds.count") or rounds) / (private.noise_multiplier or 1)
-    exponent = draft.get("aggregation.weightExponent")
+    if exponent is None:
+        exponent = draft.get("aggregation.weightExponent")
     return mu * math.sqrt(parts) / noise_of_mean(samples, 1 if exponent is None else exponent)
 
 

@@ -16,6 +16,8 @@ _LATEST_COMPLETE = 50
 """The round by which all cases should be checked, because a long training learns wrong labels by heart."""
 _USUAL_STEPS = 250
 """The local steps per round for which the round limits of label checks are set. Longer rounds lower these limits."""
+_USUAL_EPOCHS = 8
+"""The same for a job that counts in epochs."""
 
 
 def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
@@ -54,7 +56,9 @@ def complete_round(plan: Plan) -> int:
 
 
 def _in_own_rounds(plan: Plan, usual_rounds: int) -> int:
-    return usual_rounds * _USUAL_STEPS // max(plan.training.local_steps or 0, _USUAL_STEPS)
+    if plan.training.local_steps:
+        return usual_rounds * _USUAL_STEPS // max(plan.training.local_steps, _USUAL_STEPS)
+    return usual_rounds * _USUAL_EPOCHS // max(plan.training.local_epochs, _USUAL_EPOCHS)
 
 
 def _validated_by(plan: Plan, latest: int) -> int:

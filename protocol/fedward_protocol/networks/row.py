@@ -99,6 +99,7 @@ class BuiltInNetwork:
         weights: The pretrained weights that fit the network.
         packages: The packages that the module needs besides PyTorch and MONAI.
         most_weights: An upper bound on the number of weights, if only the first and last layers vary.
+        arguments: The class's arguments besides those three, if a job can get the network without naming it.
         fits_stages: Whether the rules fit the arguments `strides`, `kernel_size` and `filters` to the patch.
         has_frozen_blocks: Whether only a classifier's linear head and last blocks train. It also takes volumes.
         is_probe: Whether only a linear head for each pixel trains, with one step in a round on frozen features.
@@ -120,6 +121,7 @@ class BuiltInNetwork:
     weights: PretrainedWeights | None = None
     packages: tuple[str, ...] = ()
     most_weights: int | None = None
+    arguments: tuple[str, ...] = ()
 
     stages: Stages | None = None
     fits_stages: bool = False

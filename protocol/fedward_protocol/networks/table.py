@@ -11,6 +11,19 @@ from fedward_protocol.tasks import CLASSIFICATION
 _ROWS = (
     BuiltInNetwork(
         name="DynUNet",
+        arguments=(
+            "kernel_size",
+            "strides",
+            "upsample_kernel_size",
+            "filters",
+            "dropout",
+            "norm_name",
+            "act_name",
+            "deep_supervision",
+            "deep_supr_num",
+            "res_block",
+            "trans_bias",
+        ),
         fits_stages=True,
         has_deep_supervision=True,
         has_instance_norm=True,
@@ -20,6 +33,7 @@ _ROWS = (
     ),
     BuiltInNetwork(
         name="ResNetUNet",
+        arguments=("slice_axis", "mirror_axis", "linear"),
         module="fedward_imaging.segmentation.resnet_unet",
         since=(0, 3),
         weights=RESNET_18,
@@ -29,6 +43,7 @@ _ROWS = (
     ),
     BuiltInNetwork(
         name="MobileNetUNet",
+        arguments=("slice_axis", "mirror_axis", "logit_scale"),
         module="fedward_imaging.segmentation.mobilenet_unet",
         since=(0, 4),
         weights=MOBILENET_V3,
@@ -44,6 +59,7 @@ _ROWS = (
     ),
     BuiltInNetwork(
         name="DINOv2Probe",
+        arguments=("slice_axis", "mirror_axis", "guided"),
         module="fedward_imaging.segmentation.dinov2_probe",
         since=(0, 6),
         weights=DINOV2_SMALL,
@@ -57,6 +73,18 @@ _ROWS = (
     BuiltInNetwork(name="HighResNet", stages=Stages(overhead=10.0, filters=(48,))),
     BuiltInNetwork(
         name="SegResNet",
+        arguments=(
+            "init_filters",
+            "dropout_prob",
+            "act",
+            "norm",
+            "norm_name",
+            "num_groups",
+            "use_conv_final",
+            "blocks_down",
+            "blocks_up",
+            "upsample_mode",
+        ),
         # CUDA's autocast runs its group normalisation and upsampling in single precision.
         stages=Stages(overhead=2.5, filters=(8, 16, 32, 64), scaled_by="init_filters", counted_by="blocks_down"),
     ),

@@ -89,6 +89,7 @@ def test_a_continued_job_gets_the_settings_for_svt_but_keeps_its_network(before,
     ],
 )
 def test_a_continued_job_that_trains_without_the_settings_for_svt_gets_a_warning(data, given, cause):
-    plan, warnings = planned(data, trained(data), **{"privacy": SVT} | given)
+    earlier = trained(data, versions=given.get("versions", ()))
+    plan, warnings = planned(data, earlier, **{"privacy": SVT} | given)
     assert plan.training.update_rms is None
     assert [cause in each for each in warnings if "svt" in each] == [True] * bool(cause)

@@ -148,7 +148,7 @@ def test_only_a_job_that_trains_brings_weights_to_other_channels_and_labels():
     plan, warnings = planned(kidneys, earlier)
 
     assert (plan.data.modalities, list(plan.data.regions)) == (("mri",), ["kidney"])
-    unmirrored = earlier.plan.model.network.model_copy(update={"args": {"slice_axis": 2}})
+    unmirrored = earlier.plan.model.network.model_copy(update={"args": {"slice_axis": 2, "logit_scale": 4}})
     assert (plan.model.network, plan.training.largest_component) == (unmirrored, None)
     assert [each.split()[0] for each in warnings] == ["data.modalities", "data.regions"]
     with pytest.raises(UnresolvableError, match="north has no channel ct"):

@@ -27,10 +27,6 @@ def test_the_plan_states_the_wait_for_the_largest_site():
     assert "a round would last 9.3 times as long" in reason  # 205 of an epoch's 509 steps, at 23 sites
 
 
-def test_similar_sites_take_equal_steps_at_full():
-    assert plan_for(site(cases=120), site(cases=100), site(cases=80)).training.local_steps
-
-
 @pytest.mark.parametrize("drawn", [True, False])
 def test_a_small_site_keeps_its_steps_at_full_if_it_alone_has_drawn_a_label(drawn):
     large = site(cases=300, labels=("liver", LabelStatistics(name="tumour", value=2, drawn=drawn)))
@@ -42,18 +38,10 @@ def test_steps_are_equal_if_no_case_of_the_largest_site_has_a_label():
     assert plan_for(large, site(cases=30)).training.local_steps
 
 
-@pytest.mark.parametrize(
-    "given",
-    [
-        {"aggregation": {"algorithm": "Median"}},
-        {"aggregation": {"algorithm": "Krum"}},
-        {"aggregation": {"secure": True}},
-        {"privacy": {"filters": [{"name": "normClip", "maxNorm": 1}]}},
-        {"rounds": {"deadline": "5m", "quorum": "75%"}},
-    ],
-)
-def test_steps_are_equal_at_full_if_the_job_limits_an_update_or_its_time(given):
-    assert plan_for(*BRAINS, **given).training.local_steps
+@pytest.mark.parametrize("effort", ["quick", "full"])
+@pytest.mark.parametrize("algorithm", ["Median", "Krum"])
+def test_steps_are_equal_if_a_robust_rule_would_drop_the_longer_updates(algorithm, effort):
+    assert plan_for(*BRAINS, effort=effort, aggregation={"algorithm": algorithm}).training.local_steps
 
 
 @pytest.mark.parametrize("sizes", [(20_000, 100, 100), (4000, *[1000] * 20)])

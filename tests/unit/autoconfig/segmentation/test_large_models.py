@@ -2,6 +2,7 @@
 
 import pytest
 from tests.unit.autoconfig.factories import plan_for, site
+from tests.unit.autoconfig.test_large_studies import steps
 
 from fedward_autoconfig.segmentation.topology import Topology
 from fedward_protocol.label_check.schedule import complete_round
@@ -14,7 +15,7 @@ def test_a_large_model_is_rounded_and_takes_the_same_steps_in_fewer_rounds(sites
     plan = plan_for(*[CT] * sites)
     assert plan.transport.encoding == "int8"
     assert 60 <= plan.rounds.count <= 100
-    assert sites * plan.rounds.count * plan.training.local_steps == pytest.approx(250_000, rel=0.01)
+    assert steps(plan, [CT] * sites) == pytest.approx(250_000, rel=0.01)
 
 
 def test_longer_rounds_do_not_delay_the_check_of_labels_to_the_middle_of_the_job():
@@ -26,27 +27,26 @@ def test_longer_rounds_do_not_delay_the_check_of_labels_to_the_middle_of_the_job
     "given",
     [
         {"effort": "quick"},
-        {"aggregation": {"secure": True}},
         {"training": {"differentialPrivacy": {"targetEpsilon": 8}}},
-        {"privacy": {"filters": [{"name": "percentile", "keep": 0.1}]}},
         {"model": {"trainable": ["output_block.*"]}},
         {"model": {"network": {"name": "DynUNet", "args": {"filters": [8, 16, 32, 64]}}}},
     ],
 )
-def test_small_or_protected_updates_stay_exact_and_frequent(given):
+def test_small_or_noisy_updates_stay_exact_and_frequent(given):
     plan = plan_for(CT, CT, CT, **given)
     assert plan.transport.encoding == "fp32"
-    assert (plan.training.local_steps or 0) <= 167
+    assert steps(plan, [CT]) / plan.rounds.count <= 167
 
 
-def test_a_given_encoding_stays_and_leaves_enough_rounds():
-    plan = plan_for(CT, CT, CT, transport={"encoding": "fp32"})
-    assert (plan.transport.encoding, plan.rounds.count) == ("fp32", 60)
+@pytest.mark.parametrize("given", [{"transport": {"encoding": "fp32"}}, {"aggregation": {"secure": True}}])
+def test_exact_or_masked_updates_keep_the_rounds(given):
+    plan = plan_for(CT, CT, CT, **given)
+    assert (plan.transport.encoding, plan.rounds.count) == ("fp32", plan_for(CT, CT, CT).rounds.count)
 
 
 @pytest.mark.parametrize("rounds", [{"count": 500}, {"patience": 100}])
 def test_a_job_that_counts_in_rounds_keeps_their_length(rounds):
-    assert plan_for(CT, CT, CT, rounds=rounds).training.local_steps == 167
+    assert plan_for(CT, CT, CT, rounds=rounds).training == plan_for(CT, CT, CT).training
 
 
 @pytest.mark.torch

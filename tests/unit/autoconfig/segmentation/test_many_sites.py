@@ -23,19 +23,14 @@ def quick(sizes, *filters, **given):
     return plan_for(*hospitals(sizes), effort="quick", privacy={"filters": list(filters)}, **given)
 
 
+@pytest.mark.parametrize("effort", ["quick", "full"])
 @pytest.mark.parametrize(
-    ("sizes", "scale", "rate"),
-    [
-        (THIRTEEN, 4, 0.004),
-        ((20,) * 5, 4, 0.004),
-        ((20,) * 4, None, 0.002),
-        ((400, *(3,) * 12), None, 0.002),
-        ((87,), None, 0.002),
-    ],
+    ("sizes", "rate"),
+    [((87,), 0.002), ((400, *(3,) * 12), 0.002), ((20,) * 4, 0.0027), ((20,) * 9, 0.004), ((20,) * 16, 0.004)],
 )
-def test_only_many_sites_of_some_weight_get_larger_logits_and_steps(sizes, scale, rate):
-    plan = quick(sizes)
-    assert (plan.model.network.args.get("logit_scale"), plan.training.optimizer.lr) == (scale, rate)
+def test_the_rate_grows_with_the_root_of_the_effective_number_of_sites(sizes, rate, effort):
+    plan = plan_for(*(site((256, 256), cases=size) for size in sizes), effort=effort)
+    assert (plan.model.network.args["logit_scale"], plan.training.optimizer.lr) == (4, rate)
 
 
 @pytest.mark.parametrize(("filters", "network"), [([], "MobileNetUNet"), ([{"name": "svt"}], "DynUNet")])

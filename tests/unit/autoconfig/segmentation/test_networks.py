@@ -1,11 +1,15 @@
 """Every configuration is a valid plan whose network accepts its patch."""
 
+import importlib
+import inspect
 import math
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from tests.unit.autoconfig.factories import plan_for, site
+
+from fedward_protocol.networks.table import NETWORKS, network_names
 
 pytestmark = [pytest.mark.torch, pytest.mark.heavy]
 
@@ -116,3 +120,11 @@ def test_quick_effort_costs_about_the_same_for_any_size_of_scans_and_more_for_ma
     for network in ("ResNetUNet", "MobileNetUNet"):
         slices = [flops(each, each, network=network) for each in large]
         assert max(slices) < 1.5 * min(slices)
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize("name", network_names(lambda row: row.arguments))
+def test_the_table_lists_the_arguments_of_the_networks_class(name):
+    row = NETWORKS[name]
+    taken = inspect.signature(getattr(importlib.import_module(row.module), name)).parameters
+    assert {"spatial_dims", "in_channels", "out_channels", *row.arguments} == set(taken)

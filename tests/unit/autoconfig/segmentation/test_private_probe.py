@@ -32,9 +32,8 @@ def test_pictures_and_slices_get_the_same_probe_at_any_effort(data, given):
     [
         ({}, {"capabilities": Capabilities.of_sites(["0.5.0"])}, "ResNetUNet"),
         ({}, {"has_pretrained": False}, "DynUNet"),
-        ({"training": PRIVATE | {"batchSize": 32}}, {}, "ResNetUNet"),
+        ({"training": PRIVATE | {"localSteps": 32}}, {}, "ResNetUNet"),
         ({"training": {"differentialPrivacy": {"noiseMultiplier": 1}}}, {}, "ResNetUNet"),
-        ({"rounds": {"count": 3}}, {}, "ResNetUNet"),
     ],
 )
 def test_older_sites_missing_weights_and_settings_of_dp_sgd_get_no_probe(given, options, network):
@@ -80,7 +79,7 @@ def test_with_much_noise_all_patients_train_and_large_sites_count_for_more():
     ("sites", "given", "validation", "exponent"),
     [
         (UNEQUAL[1:], {}, 0, None),
-        (UNEQUAL, {"aggregation": {"secure": True}}, 0, None),
+        (UNEQUAL, {"aggregation": {"secure": True}}, 0, 1.5),
         (UNEQUAL, {"aggregation": {"algorithm": "Median"}}, 0, None),
         (UNEQUAL, {"data": {"validationFraction": 0.1}}, 0.1, 1.5),
         (UNEQUAL, {"evaluation": {"every": 10}}, None, 1.5),

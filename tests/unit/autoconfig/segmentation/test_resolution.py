@@ -59,7 +59,7 @@ def test_tiles_of_two_sizes_at_one_magnification_keep_their_scale():
     assert training.spacing == pytest.approx((1.75, 1.75), rel=0.02)
 
 
-@pytest.mark.parametrize("given", [{"resize": False}, {"resize": True}, {"spacing": [2, 2]}])
+@pytest.mark.parametrize("given", [{"resize": False}, {"spacing": [2, 2]}])
 def test_a_job_that_sets_its_own_grid_gets_no_picture_size(given):
     assert quick(SMALL_RETINA, LARGE_RETINA, training=given).training.picture_size is None
 
