@@ -12,7 +12,7 @@ import os
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, Any
@@ -29,6 +29,9 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.io.reading import companions
 from fedward_protocol.files import digest_file, is_full, write_file
 from fedward_protocol.reasons import RefusedError
+
+_SAME_RESULTS_SINCE = "0.8.0"
+"""The first release whose journals are resumed. Raise it when a model's results change, so that no table mixes both."""
 
 
 class Writer:
@@ -185,9 +188,10 @@ class Writer:
 
 
 def settings_of(model: TrainedModel, rules: Path | None, *options: object) -> str:
-    """Return a digest of Fedward's version, a model, the rules for DICOM, and further options that affect results."""
+    """Return a digest of a model, the rules for DICOM, and further options that affect results."""
     rules_text = rules.read_bytes() if rules and rules.is_file() else None
-    return _digest(identify(model.weights), model.plan.model_dump_json(), model.thresholds, rules_text, options)
+    algorithm = replace(identify(model.weights), version=_SAME_RESULTS_SINCE)
+    return _digest(algorithm, model.plan.model_dump_json(), model.thresholds, rules_text, options)
 
 
 def cause_of(error: BaseException) -> str:

@@ -5,6 +5,7 @@ import shutil
 import numpy as np
 import pytest
 from PIL import Image
+from tests import releases
 from tests.unit.cli import trained_models as models
 from tests.unit.imaging.classification.factories import mobilenet_plan
 from tests.unit.node.trainer import brats_folders as folders
@@ -18,6 +19,28 @@ from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.run import predict_with
 
 pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+
+INTERRUPT = """
+import sys
+from importlib.metadata import distribution
+from pathlib import Path
+
+root, version = Path(sys.argv[1]), sys.argv[2]
+# An unpacked release would otherwise report the version that is installed.
+installed = distribution("fedward")
+metadata = installed.read_text("METADATA").replace(f"Version: {installed.version}", f"Version: {version}")
+(root / "fedward.dist-info").mkdir()
+(root / "fedward.dist-info/METADATA").write_text(metadata, "utf-8")
+sys.path.insert(0, str(root))
+
+from tests.unit.cli.prediction.test_predict_resumption import classifier, interrupted, segmenter
+
+for make in (segmenter, classifier):
+    folder = root / make.__name__
+    folder.mkdir()
+    model, _, _ = interrupted(folder, make)
+    (folder / "used").symlink_to(model)
+"""
 
 
 class CtrlCAfterTwoScans(Log):
@@ -66,6 +89,20 @@ def test_a_resumed_prediction_equals_an_uninterrupted_one(tmp_path, make, capsys
     assert {path.name for path in out.iterdir()} == {path.name for path in whole.iterdir()}
     for path in (*whole.glob("*.csv"), *whole.glob("*.html")):
         assert (out / path.name).read_bytes() == path.read_bytes()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("version", releases.each_since("0.8.0"))
+def test_a_prediction_that_a_release_began_is_finished_with_todays_results(tmp_path, version, capsys):
+    releases.run_python(version, INTERRUPT, tmp_path, version)
+
+    for root in (tmp_path / "segmenter", tmp_path / "classifier"):
+        model, scans, out = (root / "used").resolve(), root / "scans", root / "out"
+        assert models.predict(model, scans, "--out", out) == 0
+
+        assert "2 of 3 scans have a result" in capsys.readouterr().out
+        (table,) = api.predict(model, scans, out=root / "whole").folder.glob("*.csv")
+        assert (out / table.name).read_bytes() == table.read_bytes()
 
 
 def test_only_the_results_of_unchanged_scans_and_options_are_kept(tmp_path):
