@@ -17,6 +17,7 @@ from tests.unit.cli.scans import LABELS, write_site
 from tests.unit.cli.trained_models import voxels
 
 from fedward_cli.data.phantom import Site, write_sites
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_closed, read_result
@@ -77,6 +78,20 @@ def test_an_automatic_run_that_a_release_began_is_finished(kept, release):
     site = write_site(kept.path / "north")
     labels = begin_and_finish(release, kept, site, f"--rounds={ROUNDS}", "--set=training.localSteps=4")
     assert dict(labels) == LABELS
+
+
+@pytest.mark.extended
+@pytest.mark.usefixtures("segmentation_server")
+@pytest.mark.parametrize("version", releases.each_since("0.8.0"))
+def test_an_automatic_run_of_unequal_sites_with_secure_aggregation_is_finished(kept, version):
+    sizes = {"north": 12, "south": 6, "west": 5}
+    sites = [write_site(kept.path / name, [f"{name}{each}" for each in range(size)]) for name, size in sizes.items()]
+    settings = (f"--rounds={ROUNDS}", "--set=training.localSteps=2", "--set=aggregation.secure=true")
+
+    begin_and_finish(releases.VERSIONS[version], kept, *sites, *settings)
+
+    assert Folder(kept.path / "out").read_plan().aggregation.secure
+    assert [site.rounds for site in read_result(kept.path / "out").sites] == [ROUNDS] * len(sizes)
 
 
 @pytest.mark.extended

@@ -1,4 +1,4 @@
-"""A comparison that version 0.7.0 began, with its pools and its copied sites, is finished today."""
+"""A comparison that version 0.7.0 or a later one began, with its pools and its copied sites, is finished today."""
 
 import shutil
 
@@ -31,10 +31,11 @@ def scores_of(out):
 
 @pytest.mark.usefixtures("segmentation_server")
 @pytest.mark.parametrize("write_sites", [given_sites, copied_sites])
-def test_its_trainings_keep_their_scores_and_the_missing_ones_get_the_same_test_cases(kept, write_sites):
+@pytest.mark.parametrize("version", [pytest.param("0.7.0", marks=pytest.mark.thorough), *releases.each_since("0.8.0")])
+def test_its_trainings_keep_their_scores_and_the_missing_ones_get_the_same_test_cases(kept, write_sites, version):
     out = kept.path / "out"
     command = ("compare", *write_sites(kept.path), "--test-fraction=0.3", "--out", out)
-    kept.once(releases.run_command, "0.7.0", *command, "--only=federated,pooled")
+    kept.once(releases.run_command, version, *command, "--only=federated,pooled")
     before = scores_of(out)
 
     fedward(*command)

@@ -1,6 +1,7 @@
-"""Invitations, job tokens, ledgers, packed updates and job files of every release that had them.
+"""Invitations, job tokens, ledgers, packed updates, job files, checked cases and copied sites of every release.
 
 `tests/unit/node/gateway/test_first_release.py` has the token and the ledger of the first release.
+`tests/unit/cli/prediction/test_predict_resumption.py` has the journals of predictions, which need torch.
 """
 
 import functools
@@ -12,11 +13,17 @@ import pytest
 import yaml
 from hack.federation import helm
 from tests import releases
+from tests.unit.imaging.datasets.test_record import entries
 from tests.unit.protocol.test_job_token import KEY, NOW, job_token
 
+from fedward_cli.data.copies import changed_sources, check_copies, sources_of
+from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import load_job
+from fedward_cli.study.checked_records import local_records
+from fedward_imaging.survey import survey
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 from fedward_protocol.encodings.patches import apply_patches
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.job_token import Budget, PatientBudget, verify
@@ -101,7 +108,27 @@ from fedward_protocol.privacy.composition import JobLoss
 token = job_token(expires=datetime.now(UTC) + timedelta(days=1), **given["token"])
 Ledger(out / "reserved.db").reserve(token, JobLoss(5, 1e-6, None))
 """
-WRITERS = {"early 0.1.0": INVITATION, "0.1.0": TOKEN_LEDGER_AND_PLANS, "0.2.0": PACKED, "0.7.0": RESERVATION}
+CHECKED_CASES_AND_COPIES = """
+import os
+from fedward_cli.data.split import split_dataset
+from fedward_imaging.survey import survey
+from tests.unit.cli.scans import write_site
+
+os.environ["FEDWARD_RECORD_FOLDER"] = str(out / "records")
+write_site(out / "checked")
+survey(out / "checked")
+
+write_site(out / "divided")
+(out / "divided/opt-out.txt").write_text("eve")
+split_dataset(out / "divided", out / "sites", sites=2)
+"""
+WRITERS = {
+    "early 0.1.0": INVITATION,
+    "0.1.0": TOKEN_LEDGER_AND_PLANS,
+    "0.2.0": PACKED,
+    "0.7.0": RESERVATION,
+    "0.8.0": CHECKED_CASES_AND_COPIES,
+}
 """The code that writes the formats which exist since a version."""
 
 
@@ -226,3 +253,36 @@ def test_a_reserved_budget_is_kept_from_other_jobs_until_its_job_ends(written, v
 
     ledger.end_reservation(first.job.uid, first.attempt)
     ledger.reserve(other, JobLoss(5, 1e-6, None))
+
+
+@pytest.mark.parametrize("version", releases.each_since("0.8.0"))
+def test_a_record_of_checked_cases_changes_no_result_and_loses_a_patient_who_opts_out(written, version, monkeypatch):
+    root = written(version) / "checked"
+    monkeypatch.setenv(RECORD_VARIABLE, str(written(version) / "records"))
+    (record,) = local_records([root])
+    before = dict(entries(root))
+    (root / "opt-out.txt").write_text("ada")
+
+    checked = survey(root)
+
+    erased = before.keys() - dict(entries(root))
+    stored = b"".join(path.read_bytes() for path in record.iterdir())
+    assert erased
+    assert not any(subject in stored for subject in erased)
+    shutil.rmtree(record)
+    assert checked == survey(root)
+
+
+@pytest.mark.parametrize("version", releases.each_since("0.8.0"))
+def test_copied_sites_stay_usable_until_their_source_gets_another_opt_out(written, version, tmp_path):
+    source = written(version) / "divided"
+    sites = list((written(version) / "sites").iterdir())
+    assert sources_of(sites) == {source}
+    assert changed_sources(sites, tmp_path) == []
+    check_copies(sites)
+
+    (source / "opt-out.txt").write_text("eve\nada")
+
+    assert [each.reason for each in changed_sources(sites, tmp_path)] == ["ResultOutdated"]
+    with pytest.raises(InputError, match="opt-outs"):
+        check_copies(sites)
