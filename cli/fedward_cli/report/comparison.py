@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import hashlib
+import json
+import textwrap
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from jinja2.filters import do_filesizeformat
 
@@ -159,13 +163,41 @@ class RunComparison:
 
 def differing_settings(names: Sequence[str], settings: Sequence[dict[str, str]]) -> Table:
     """Return a table of the settings that differ, with a column for each name. Unknown settings are empty."""
+    settings = _with_long_lists_divided(settings)
     known = [each for each in settings if each]
     rows = [
         [name, *(_setting(name, each) for each in settings)]
         for name in sorted({name for each in known for name in each})
-        if not name.startswith("job.") and len({each.get(name) for each in known}) > 1
+        if not name.startswith("job.") and not name.endswith(".job.uid") and len({each.get(name) for each in known}) > 1
     ]
     return Table(["setting", *names], rows)
+
+
+def _with_long_lists_divided(settings: Sequence[dict[str, str]]) -> list[dict[str, str]]:
+    """Give each value in a list its own name, such as `privacy.filters[0].keep`, if any run's list is too long."""
+    long = {name for each in settings for name, text in each.items() if len(text) > _LONGEST_SETTING}
+    divided = [dict(each) for each in settings]
+    for each in divided:
+        for name in long.intersection(each):
+            if ".files." not in name and each[name].startswith("["):
+                with suppress(ValueError):  # free text, such as a study's title
+                    parts = dict(_parts(name, json.loads(each[name])))
+                    del each[name]
+                    each.update(parts)
+    return divided
+
+
+def _parts(name: str, value: Any) -> Iterator[tuple[str, str]]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _parts(f"{name}.{key}", inner)
+    elif isinstance(value, list) and any(isinstance(each, dict | list) for each in value):
+        for index, inner in enumerate(value):
+            yield from _parts(f"{name}[{index}]", inner)
+    elif isinstance(value, list):
+        yield name, ", ".join(map(str, value))
+    elif value is not None:
+        yield name, value if isinstance(value, str) else json.dumps(value)
 
 
 def short_names(paths: Sequence[Path]) -> list[str]:
@@ -209,4 +241,7 @@ def _setting(name: str, settings: dict[str, str]) -> str:
     digest = hashlib.sha256(value.encode()).hexdigest()[:8]
     if ".files." in name:
         return f"version {digest}"
-    return value if len(value) <= _LONGEST_SETTING else f"{value[: _LONGEST_SETTING - 10]}… {digest}"
+    if len(value) <= _LONGEST_SETTING:
+        return value
+    # The digest tells values apart that begin alike.
+    return f"{textwrap.shorten(value, _LONGEST_SETTING - 19, placeholder=' …')} (version {digest})"

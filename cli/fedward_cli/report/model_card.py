@@ -6,12 +6,14 @@ import json
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_baselines
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.missing_channels import missing_channels
+from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.tables import baseline_tables
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
@@ -22,8 +24,11 @@ from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
+from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import write_file
+from fedward_protocol.plan import FedAvg, FedAvgM, Plan
 from fedward_protocol.pretrained import PRETRAINED
+from fedward_protocol.secure_aggregation import weight_cap
 
 _METHOD = (
     "model.initial",
@@ -45,6 +50,9 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
     """Write `model-card.md` into the run's folder `out`. It contains neither pictures nor paths."""
     settings = read_settings(out)
     wanted = _METHOD + _BUILT_IN_METHOD if result.is_built_in else _METHOD
+    method = {name: value for name, value in settings.items() if name.startswith(wanted)}
+    if is_linear_head(out) and method.get("aggregation.algorithm") == "FedAvg":
+        del method["aggregation.algorithm"]  # it only carries the gradients, as a note says
     filters = data.filters(records)
     baselines = read_baselines(out)
     privacy = [
@@ -65,7 +73,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         missing_channels=list(missing_channels(result, board, records)),
         prediction_checks=list(prediction_checks(out, result, board)),
         study=study_section(result, board, settings),
-        method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
+        method=Table(["setting", "value"], list(method.items())),
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
         findings=findings_of(result, out),
@@ -76,12 +84,13 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
 
 
 def _method_notes(out: Path) -> Iterator[str]:
-    """Yield where the model's first weights came from, and which post-processing it applies."""
+    """Yield how updates were combined, where the first weights came from, and which post-processing applies."""
     folder = Folder(out)
     try:
         plan = folder.read_plan()
     except (OSError, InputError):
         return
+    yield from _aggregation_notes(plan)
     if plan.model.network and plan.model.network.pretrained:
         yield f"The encoder was pretrained: {PRETRAINED[plan.model.network.pretrained].credit()}."
     if not (plan.training.largest_component and folder.model.exists()):
@@ -93,6 +102,35 @@ def _method_notes(out: Path) -> Iterator[str]:
         )
     else:
         yield "The model keeps all connected components."
+
+
+def _aggregation_notes(plan: Plan) -> Iterator[str]:
+    """Yield the weights of the sites and the server's momentum, which the settings leave out if they are defaults."""
+    if not plan.rounds.count:
+        return
+    rule = plan.aggregation
+    if has_exact_head(plan):
+        yield "The linear head was fitted with L-BFGS, from one gradient of each site in each round."
+    elif isinstance(rule, FedAvg):
+        yield "The server used no momentum."
+    if isinstance(rule, FedAvgM):
+        yield f"The server used a momentum of {rule.server_momentum:g}."
+    if len(plan.training_sites) > 1:
+        yield _weighting(plan)
+
+
+def _weighting(plan: Plan) -> str:
+    rule = plan.aggregation
+    exponent = getattr(rule, "weight_exponent", None)
+    if rule.algorithm in RULES_WITHOUT_A_MEAN or exponent == 0:
+        return "The sites were not weighted by their sizes."
+    unit = "training patients" if plan.training.differential_privacy else "training cases"
+    weight = f"its number of {unit}" if plan.model.is_built_in else "the number of samples that it reported"
+    if cap := weight_cap(plan) if rule.is_secure else plan.training.weight_cap:
+        weight += f", up to {cap:,}"
+    if exponent not in (None, 1):
+        weight += f", to the power {exponent:g}"
+    return f"Each site was weighted by {weight}."
 
 
 def read_settings(out: Path) -> dict[str, str]:

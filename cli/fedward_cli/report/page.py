@@ -26,6 +26,7 @@ from fedward_cli.report.examples import read_examples
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.model_card import read_settings, write_model_card
+from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.tables import INTERVALS, baseline_tables, write_scores
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
@@ -90,6 +91,7 @@ def _page(out: Path, result: Result, records: tuple[RoundRecord, ...], *, with_s
         overview=overview,
         limits=list(limits(board, result)),
         charts=charts,
+        is_linear_head=is_linear_head(out),
         subgroups=list(subgroup_sections(result)),
         missing_channels=list(missing_channels(result, board, records)),
         prediction_checks=list(prediction_checks(out, result, board)),
