@@ -127,6 +127,7 @@ class Comparison:
         runs: the completed runs, by the name of their variant and their seed.
         warnings: the warnings of these runs, and why a run or a case is missing from the scores.
         healthy: the false alarms of the splits and sites that have no score, because nothing is drawn there.
+        changes: sentences on what the variants differ in besides their own settings.
     """
 
     folder: Path
@@ -134,6 +135,7 @@ class Comparison:
     runs: Mapping[tuple[str, int], Run] = field(repr=False)
     warnings: tuple[str, ...] = ()
     healthy: tuple[ComparedScore, ...] = field(default=(), repr=False)
+    changes: tuple[str, ...] = field(default=(), repr=False)
 
     @property
     def report(self) -> Path:
@@ -312,13 +314,14 @@ def compare(
         healthy=paired.healthy,
         runs={(each.variant, each.result.seed): Run(each.folder, each.result) for each in outcome.completed},
         warnings=(*compared.warnings, *paired.warnings, *notes_on(paired)),
+        changes=compared.changes,
     )
     if outcome.failures or not paired.is_complete:
         causes = [f"{training}: {cause}" for training, cause in outcome.failures.items()]
         raise ComparisonFailedError(comparison, [*causes, *paired.warnings])
     for warning in (*compared.warnings, *paired.warnings):
         new_view().say(f"warning: {warning}")
-    for note in notes_on(paired):
+    for note in (*compared.changes, *notes_on(paired)):
         new_view().say(f"note: {note}")
     return comparison
 

@@ -20,7 +20,7 @@ from fedward_cli.commands.options import (
     Targets,
     TestFraction,
 )
-from fedward_cli.commands.terminal import progress_view, warn
+from fedward_cli.commands.terminal import print_note, progress_view, warn
 from fedward_cli.errors import FAILED, INTERRUPTED, printable
 
 
@@ -73,7 +73,7 @@ def compare(
 
     fedward compare --site north=data/north --site south=data/south
 
-    fedward compare data/all --sites 4 --seeds 3 --variant fedprox:training.proximal=0.01
+    fedward compare data/all --sites 4 --seeds 3 --variant secure:aggregation.secure=true
 
     Ctrl-C stops it. The same command resumes it, and after you add a variant or a seed, trains only what is missing.
     """
@@ -106,8 +106,10 @@ def compare(
     outcome, paired = compared.outcome, compared.paired
     for warning in (*compared.warnings, *paired.warnings):
         warn(f"warning: {warning}")
-    for line in (*summary_lines(tables_of(paired.shown, paired.counted)), *notes_on(paired)):
+    for line in summary_lines(tables_of(paired.shown, paired.counted)):
         typer.echo(printable(line))
+    for note in (*compared.changes, *notes_on(paired)):
+        print_note(note)
     for training, cause in outcome.failures.items():
         warn(f"error: {training}: {cause}")
     if compared.page:

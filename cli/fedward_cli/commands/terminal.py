@@ -21,11 +21,20 @@ if TYPE_CHECKING:
 
 def warn(text: str) -> None:
     """Print to standard error, without control characters. On a terminal, lines break between words."""
+    typer.echo(_fitted(text, is_terminal=sys.stderr.isatty()), err=True)
+
+
+def print_note(text: str) -> None:
+    """Print a sentence that belongs to a command's result to standard output, in the form of `warn`."""
+    typer.echo(_fitted(text, is_terminal=sys.stdout.isatty()))
+
+
+def _fitted(text: str, *, is_terminal: bool) -> str:
     text = printable(text)
-    if sys.stderr.isatty():
+    if is_terminal:
         width = shutil.get_terminal_size().columns
         text = "\n".join(_wrap(line, width) for line in text.split("\n"))
-    typer.echo(text, err=True)
+    return text
 
 
 def _wrap(line: str, width: int) -> str:

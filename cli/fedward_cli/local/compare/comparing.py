@@ -17,6 +17,7 @@ from fedward_cli.jobs.job_file import JobFile, changed_job
 from fedward_cli.jobs.new_job import is_bundle
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.local.compare.further_changes import further_changes
 from fedward_cli.local.compare.page import write_comparison
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.compare.sequence import Outcome, Run, train_all
@@ -36,12 +37,16 @@ TEST_FRACTION = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Compared:
-    """The end of a comparison. `page` is None if no training has completed."""
+    """The end of a comparison.
+
+    `page` is None if no training has completed. `changes` names what the rows differ in besides their own fields.
+    """
 
     outcome: Outcome
     paired: PairedScores
     page: Path | None
     warnings: tuple[str, ...] = ()
+    changes: tuple[str, ...] = ()
 
 
 def compare(
@@ -97,8 +102,9 @@ def compare(
         failures = dict.fromkeys(outcome.failures, "It has failed, and the command has printed the cause.")
         failures |= dict.fromkeys(_unfinished(trainings, outcome), "It has not finished yet.")
         warnings = tuple(warnings_of_runs(paired.runs, job.data_folders(), baselines, checked))
-        page = write_comparison(out, paired, failures, warnings) if outcome.completed else None
-        return Compared(outcome, paired, page, warnings)
+        changes = tuple(further_changes([each.variant for each in trainings], paired.runs))
+        page = write_comparison(out, paired, failures, warnings, changes) if outcome.completed else None
+        return Compared(outcome, paired, page, warnings, changes)
 
 
 def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[DataWarning, ...] | None:

@@ -26,13 +26,18 @@ _CURVES = "curves"
 
 
 def write_comparison(
-    out: Path, paired: PairedScores, failures: Mapping[str, str], warnings: Sequence[str] | None = None
+    out: Path,
+    paired: PairedScores,
+    failures: Mapping[str, str],
+    warnings: Sequence[str] | None = None,
+    changes: Sequence[str] = (),
 ) -> Path:
     """Write the results into a comparison's folder, and return the page. None of these files names a patient.
 
     Args:
         failures: why a training has no model, by its name and seed.
         warnings: the warnings of the runs; by default those of `warnings_of_runs`.
+        changes: the notes of `further_changes`.
     """
     from fedward_cli.local.compare import figures  # slow, and only the extra `node` has Matplotlib
 
@@ -64,7 +69,7 @@ def write_comparison(
         failures=failures,
         classes=next(filter(None, map(site_classes, checked)), None),
         warnings=[*paired.warnings, *(warnings_of_runs(paired.runs) if warnings is None else warnings)],
-        notes=[INTERVALS, *notes_on(paired)],
+        notes=[*changes, INTERVALS, *notes_on(paired)],
         reports={str(run): Path(os.path.relpath(run.folder / REPORT, out)).as_posix() for run in paired.runs},
     )
     write_file(out / PAGE, page)

@@ -58,6 +58,13 @@ class Variant:
     overrides: tuple[Override, ...] = ()
     title: str = ""
 
+    @property
+    def is_fedavg(self) -> bool:
+        """Whether this is the federated training with plain FedAvg, and with no other change."""
+        changes = [(each.field, each.value) for each in self.overrides]
+        spellings = ([("aggregation.algorithm", "FedAvg")], [("aggregation", {"algorithm": "FedAvg"})])
+        return self.kind == FEDERATED and changes in spellings
+
 
 DEFAULT_VARIANTS = tuple(Variant(name, kind) for name, kind in _KINDS.items())
 
