@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+import sys
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -128,17 +130,22 @@ def plan(
         str | None,
         typer.Option("--namespace", "-n", help="Show the hub's plan of the FederatedJob SOURCE in this namespace."),
     ] = None,
+    as_yaml: Annotated[
+        bool, typer.Option("--yaml", help="Print all fields and reasons as YAML, as into a pipe or a file.")
+    ] = False,
 ) -> None:
-    """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
+    """Check a job, and show its main settings with their reasons, and its estimated duration and traffic."""
+    width = shutil.get_terminal_size().columns if sys.stdout.isatty() and not as_yaml else None
     if namespace:
         changes = (arguments, sites, overrides, effort, include, external_sites, train_alone, targets, root)
         if any(changes) or rounds is not None or test_fraction is not None:
             raise InputError("--namespace shows a plan that the hub has made, so leave out the options that change it")
-        _show_plan_of_hub(source, namespace, output)
+        _show_plan_of_hub(source, namespace, output, width)
         return
     from fedward_cli.deprecated.documents import of_plan
     from fedward_cli.jobs.automatic import configure_job
-    from fedward_cli.local.plan import caveats, plan_document
+    from fedward_cli.jobs.lost_parts import lost_parts
+    from fedward_cli.local.plan import caveats, plan_document, plan_summary
     from fedward_cli.local.request import Request
 
     request = Request(
@@ -161,16 +168,23 @@ def plan(
     if output is not Format.TEXT:
         show(output, of_plan(job))
         return
-    typer.echo(plan_document(job), nl=False)
+    if width and not job.needs_hub:
+        typer.echo(plan_summary(job, width))
+    else:
+        typer.echo(plan_document(job), nl=False)
+        for line in lost_parts(job.configuration.choices if job.configuration else ()):
+            warn(f"note: {line}")
     for line in caveats(job):
         warn(line)
 
 
-def _show_plan_of_hub(name: Path | None, namespace: str, output: Format) -> None:
+def _show_plan_of_hub(name: Path | None, namespace: str, output: Format, width: int | None) -> None:
+    """Print the plan of a job at a hub: as a screen of `width` columns, or without a width as a document."""
     from fedward_cli.cluster.kubectl import find_job, kubectl
     from fedward_cli.cluster.plans import read_plan
     from fedward_cli.jobs.yaml_text import dump_all
     from fedward_cli.local.plan import shown_plan
+    from fedward_cli.terminal.plan_screen import plan_screen
     from fedward_operator.api.statuses import status_of_job
 
     if name is None or name.is_file():
@@ -179,7 +193,9 @@ def _show_plan_of_hub(name: Path | None, namespace: str, output: Format) -> None
     document: dict[str, object] = {"plan": shown_plan(read_plan(job, kubectl))}
     if choices := status_of_job(job).get("choices"):
         document["choices"] = choices
-    if output is Format.TEXT:
+    if output is Format.TEXT and width:
+        typer.echo("\n".join(plan_screen(document, job["spec"], width)))
+    elif output is Format.TEXT:
         typer.echo(dump_all([document]), nl=False)
     else:
         show(output, document)

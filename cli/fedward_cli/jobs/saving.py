@@ -10,6 +10,7 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.findings import in_full
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.lost_parts import lost_parts
 
 _LARGEST_ANNOTATION = 200_000
 """The JSON size above which a job needs server-side apply.
@@ -50,6 +51,7 @@ def _conditions(job: JobFile) -> Iterator[str]:
         auto = job.configuration.given.get("model", {}).get("auto")
         advice = "" if auto is None or auto.get("effort") == "full" else "; for GPUs, save it with --effort full"
         yield f"The file contains the choices for these folders{advice}."
+        yield from (f"note: {each}" for each in lost_parts(job.configuration.choices))
     findings = job.site_data.unsolved(spec.training, spec.data.modalities) if job.site_data else []
     yield from in_full(findings)
     yield from (f"warning: {each}" for each in job.cautions())

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
+from fedward_autoconfig.duration import trains_only_a_linear_head
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs import machine
-from fedward_cli.jobs.duration import trains_only_a_linear_head
 from fedward_cli.local.continuation import EARLIER
 from fedward_cli.records import read_result
 from fedward_imaging.training.number_format import SINGLE, training_format

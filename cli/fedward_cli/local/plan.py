@@ -5,11 +5,13 @@ from __future__ import annotations
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
 from fedward import forkserver, tensor_roles
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.duration import estimated_duration
 from fedward_cli.jobs.findings import SiteData, in_full
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
@@ -23,6 +25,7 @@ from fedward_cli.local.chosen_model import describe_chosen_model, is_chosen
 from fedward_cli.local.preparation import estimated_preparation, memory_warnings
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment, preloaded, running_shared_server
 from fedward_cli.tasks import shown_normalization, unused_fields
+from fedward_cli.terminal.plan_screen import plan_screen
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
@@ -50,6 +53,37 @@ def plan_document(job: JobFile) -> str:
     if job.needs_hub:
         spec = job.job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True)
         return dump_all([{"spec": spec}])
+    return dump_all([_document(job)])
+
+
+def plan_summary(job: JobFile, width: int) -> str:
+    """Return the screen that a terminal shows in place of `plan_document`.
+
+    Raises:
+        InputError: the job cannot run, or its program cannot create the first model.
+    """
+    document = _document(job)
+    if job.site_data is None:
+        document["estimatedDuration"] = estimated_duration(job.plan(), _data_if_present(job))
+    inherited = [{"field": field, "value": None, "reason": "as in model.initial"} for field in job.inherited]
+    document.setdefault("choices", inherited)
+    given = deepcopy(job.given)
+    for field in job.inherited:
+        _remove(given, field)
+    return "\n".join(plan_screen(document, given, width))
+
+
+def _data_if_present(job: JobFile) -> SiteData | None:
+    """Read the data of a built-in job without `model.auto`, which can also be planned without any."""
+    if job.job.spec.built_in_task is None or not job.policies or _missing_packages(job):
+        return None
+    try:
+        return survey_sites(job, lambda _: None)
+    except InputError:
+        return None
+
+
+def _document(job: JobFile) -> dict[str, Any]:
     plan = job.check_local().plan() if job.policies else job.plan()
     model = None if _missing_packages(job) else _first_model(job, plan)
     document: dict[str, Any] = {"plan": shown_plan(plan)}
@@ -60,10 +94,12 @@ def plan_document(job: JobFile) -> str:
         document["traffic"] = traffic(plan, model, required)
     if estimates := estimated_preparation(job, plan):
         document["estimatedPreparation"] = estimates
+    if job.site_data:
+        document["estimatedDuration"] = estimated_duration(plan, job.site_data)
     document["guarantees"] = guarantees(job, plan)
     if job.configuration:
         document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
-    return dump_all([document])
+    return document
 
 
 def shown_plan(plan: Plan) -> dict[str, Any]:

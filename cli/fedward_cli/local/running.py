@@ -22,6 +22,7 @@ from fedward_cli.data.copies import changed_sources
 from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.jobs.machine import disk_shortage
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import devices, extras
@@ -187,6 +188,8 @@ class Run:
         say(f"{plan.job.name}{again}: {work} at {listed(names)}{scans}")
         if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
             say(f"configured automatically: {plan.model.network.name}, {commands.settings(plan)}")
+        for line in lost_parts(self.job.configuration.choices if self.job.configuration else ()):
+            say(f"note: {line}")
         say(devices.announcement(plan))
         if self.job.inherited:
             say(f"taken from model.initial: {', '.join(self.job.inherited)}")

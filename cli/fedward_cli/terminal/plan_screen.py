@@ -1,0 +1,169 @@
+"""What `fedward plan` shows in a terminal: the settings that matter, each with its value and reason."""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import zip_longest
+from typing import Any
+
+from fedward_cli.errors import printable
+from fedward_cli.jobs.lost_parts import loss_in, lost_parts
+from fedward_cli.records import Choice
+from fedward_protocol.text import listed, per_axis
+
+_Row = tuple[str, str, str]
+
+_LABELS = {
+    "model.script.entry": "program",
+    "model.network.name": "network",
+    "model.network.args.trained_blocks": "tuned blocks",
+    "model.local": "kept at sites",
+    "training.resize": "resize",
+    "training.spacing": "spacing",
+    "training.patch": "patch",
+    "training.batchSize": "batch size",
+    "training.optimizer.name": "optimiser",
+    "training.optimizer.lr": "learning rate",
+    "training.penalties": "penalties",
+    "training.proximal": "FedProx",
+    "training.localEpochs": "local epochs",
+    "training.localSteps": "local steps",
+    "rounds.count": "rounds",
+    "aggregation.algorithm": "aggregation",
+    "aggregation.serverMomentum": "momentum",
+    "aggregation.weightExponent": "site weights",
+    "aggregation.secure": "secure sum",
+    "training.differentialPrivacy.targetEpsilon": "target ε",
+    "training.differentialPrivacy.noiseMultiplier": "noise",
+    "privacy.filters": "filters",
+    "transport.encoding": "encoding",
+}
+"""The fields that matter, in the order of the table. Those that a plan lacks or ignores get no row."""
+_TURNED_OFF = {"training.proximal": 0, "training.resize": False, "transport.encoding": "fp32"}
+_SIZES = ("training.spacing", "training.patch")
+_GIVEN = "set in the job"
+_DEFAULT = "the default"
+_WIDEST_VALUE = 18
+_NARROWEST_SCREEN = 60
+_GAP = "  "
+
+
+def plan_screen(document: Mapping[str, Any], given: Mapping[str, Any], width: int) -> Iterator[str]:
+    """Yield the lines that summarise a plan.
+
+    Args:
+        document: What `fedward plan` prints as YAML.
+        given: The fields of the job's spec that the user has set.
+        width: The terminal's columns.
+    """
+    width = max(width, _NARROWEST_SCREEN)
+    plan = document["plan"]
+    choices = [Choice(**each) for each in document.get("choices", ())]
+    yield from _wrapped(_heading(plan), width)
+    yield ""
+    yield from _table([("SETTING", "VALUE", "REASON"), *_rows(plan, choices, given)], width)
+    yield ""
+    for line in (*(f"note: {each}" for each in lost_parts(choices)), *_estimates(document)):
+        yield from _wrapped(line, width)
+    guarantees = ", and the privacy guarantees" if "guarantees" in document else ""
+    yield from _wrapped(f"Add --yaml for all fields and reasons{guarantees}.", width)
+
+
+def _heading(plan: Mapping[str, Any]) -> str:
+    external = _read(plan, "evaluation.externalSites") or ()
+    heading = f"{plan['job']['name']} at {listed((site for site in plan['sites'] if site not in external), 3)}"
+    if external:
+        heading += f", tested at {listed(external, 3)}"
+    data = plan["data"]
+    predicted = [each["name"] for each in data.get("targets", ())] or data.get("regions")
+    if predicted and not _is_program(plan):
+        heading += f": {listed(predicted)} from {listed(data['modalities'])}"
+    return heading
+
+
+def _rows(plan: Mapping[str, Any], choices: Sequence[Choice], given: Mapping[str, Any]) -> Iterator[_Row]:
+    previous = ""
+    for field, label in _LABELS.items():
+        value = _read(plan, field)
+        if value in (None, [], _TURNED_OFF.get(field)):
+            continue
+        reason = _reason(field, choices, given)
+        if reason == _DEFAULT and _is_program(plan) and field.startswith(("training.", "model.network.")):
+            continue  # the program need not read it
+        if reason == _DEFAULT and field == "aggregation.algorithm" and _read(plan, "training.penalties"):
+            continue  # a linear head averages gradients, and no models
+        is_repeated = reason == previous and reason not in (_GIVEN, _DEFAULT)
+        yield label, _value(field, value, plan), "as above" if is_repeated else reason
+        previous = reason
+
+
+def _is_program(plan: Mapping[str, Any]) -> bool:
+    return "script" in plan["model"] or "bundle" in plan["model"]
+
+
+def _reason(field: str, choices: Sequence[Choice], given: Mapping[str, Any]) -> str:
+    """Return why a field has its value. A rule may have chosen it together with the rest of its section."""
+    if _read(given, field) is not None:
+        return _GIVEN
+    covering = [each for each in reversed(choices) if f"{field}.".startswith(f"{each.field}.")]
+    if not covering:
+        return _DEFAULT
+    reason = max(covering, key=lambda each: len(each.field)).reason
+    return reason.removesuffix(loss_in(reason)).removesuffix("; ") or "see the note below"
+
+
+def _value(field: str, value: Any, plan: Mapping[str, Any]) -> str:
+    if field == "model.network.name":
+        start = "pretrained" if _read(plan, "model.network.pretrained") else "from scratch"
+        return f"{value}, {'from model.initial' if _read(plan, 'model.initial') else start}"
+    if field == "aggregation.weightExponent":
+        return f"size ^ {value:g}"
+    if field == "rounds.count" and _read(plan, "rounds.patience"):
+        return f"up to {value}"
+    if field in _SIZES:
+        return per_axis(round(each, 3) or each for each in value)
+    return _text(value)
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, list):
+        return ", ".join(map(_text, value))
+    if isinstance(value, dict):
+        return str(value["name"])
+    if isinstance(value, float):
+        return f"{value:g}"
+    return value if isinstance(value, str) else json.dumps(value)
+
+
+def _estimates(document: Mapping[str, Any]) -> Iterator[str]:
+    if duration := document.get("estimatedDuration"):
+        yield f"estimated duration: {duration}"
+    if traffic := document.get("traffic"):
+        each = f"{traffic['uploadPerSiteAndRound']} up, {traffic['downloadPerSiteAndRound']} down"
+        in_rounds = f"; per site and round {each}" if document["plan"]["rounds"]["count"] else ""
+        yield f"estimated traffic: {traffic['wholeJob']} in all{in_rounds}"
+        if warning := traffic.get("warning"):
+            yield f"warning: {warning}"
+
+
+def _table(rows: Sequence[_Row], width: int) -> Iterator[str]:
+    labels = max(len(label) for label, _, _ in rows)
+    values = max(len(line) for _, value, _ in rows for line in _wrapped(value, _WIDEST_VALUE, indent=""))
+    reasons = width - labels - values - 2 * len(_GAP)
+    for label, value, reason in rows:
+        cells = ([label], _wrapped(value, values, indent=""), _wrapped(reason, reasons, indent=""))
+        for first, second, third in zip_longest(*cells, fillvalue=""):
+            yield _GAP.join((first.ljust(labels), second.ljust(values), third)).rstrip()
+
+
+def _wrapped(text: str, width: int, indent: str = _GAP) -> list[str]:
+    return textwrap.wrap(printable(text), width, subsequent_indent=indent, break_on_hyphens=False)
+
+
+def _read(document: Mapping[str, Any], field: str) -> Any:
+    value: Any = document
+    for key in field.split("."):
+        value = (value or {}).get(key)
+    return value
