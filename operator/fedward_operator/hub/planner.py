@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from datetime import datetime
 
 from pydantic import ValidationError
 
@@ -13,7 +14,7 @@ from fedward_autoconfig import Choice
 from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_operator import conditions, naming, reasons
-from fedward_operator.api.common import API_VERSION, Metadata
+from fedward_operator.api.common import API_VERSION, Metadata, show_duration
 from fedward_operator.api.job import (
     LONGEST_CHOICE,
     MOST_CHOICES,
@@ -44,6 +45,7 @@ from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
+from fedward_protocol.text import listed
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,11 +83,14 @@ class Planner:
         self._stored.pop(key, None)
 
     async def ensure_plan(
-        self, owner: Owner, spec: FederatedJobSpec, status: FederatedJobStatusDict
+        self, owner: Owner, spec: FederatedJobSpec, status: FederatedJobStatusDict, now: datetime | None = None
     ) -> PlanReference | Problem:
-        """Return the job's plan, and make it if there is none; or why that is not possible."""
+        """Return the job's plan, and make it if there is none; or why that is not possible.
+
+        Without `now`, an automatic job does not wait for the versions of its external sites.
+        """
         if not status.get("planDigest"):
-            return await self._load_or_make(owner, spec)
+            return await self._load_or_make(owner, spec, may_wait=now is not None and _may_wait(spec, status, now))
         known = recorded_plan(status)
         has_ended = conditions.find_outcome(status.get("conditions") or ()) is not None
         cached = own(self._caches.plans, owner, naming.plan(owner.name))
@@ -107,10 +112,10 @@ class Planner:
         found = await self._client.get(kinds.CONFIG_MAP, owner.namespace, naming.plan(owner.name))
         return str(found["data"]["plan.json"])
 
-    async def _load_or_make(self, owner: Owner, spec: FederatedJobSpec) -> PlanReference | Problem:
+    async def _load_or_make(self, owner: Owner, spec: FederatedJobSpec, *, may_wait: bool) -> PlanReference | Problem:
         files = await self._load(owner)
         if files is None:
-            files = await self._make(owner, spec)
+            files = await self._make(owner, spec, may_wait=may_wait)
             if not isinstance(files, Problem):
                 await self._store(owner, spec, files)
         return files if isinstance(files, Problem) else _reference(files)
@@ -157,7 +162,9 @@ class Planner:
                         return str(each["spec"]["plan"])
         return None
 
-    async def _make(self, owner: Owner, spec: FederatedJobSpec) -> Mapping[str, str] | Problem:
+    async def _make(
+        self, owner: Owner, spec: FederatedJobSpec, *, may_wait: bool = False
+    ) -> Mapping[str, str] | Problem:
         """Make a job's plan, and return the files for its ConfigMap, or the problem that prevents the plan."""
         weights = self._initial_weights(owner, spec)
         if isinstance(weights, Problem):
@@ -172,10 +179,15 @@ class Planner:
             shared = shared_data(spec.data.dataset, heartbeats)
             if spec.model.auto and (missing := shared.missing()):
                 return missing
+            offers = {site: each.offer if each else None for site, each in self._heartbeats(sites).items()}
+            absent = [site for site, offer in offers.items() if offer is None and spec.model.auto]
+            if absent and may_wait:
+                return _waiting_for_versions(absent, spec)
             # A site without GPUs would train on its CPU, and every round would wait for it.
             requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
             has_gpu = requests_gpu and all(each and each.offer.gpus for each in heartbeats.values())
-            versions = [each.offer.version if each else "" for each in self._heartbeats(sites).values()]
+            # A site that may never come must not limit the training of all others to the oldest release's methods.
+            versions = [offer.version if offer else "" for site, offer in offers.items() if site not in absent]
             capabilities = capabilities_of(spec, versions)
             ancestors = earlier.plan.lineage if earlier and Capability.ANCESTORS in capabilities else ()
             statistics = shared_data(spec.data.dataset, self._heartbeats(sites)).statistics
@@ -195,7 +207,9 @@ class Planner:
             files["warnings.txt"] = warnings
         if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
             files["warnings.json"] = json.dumps(records)
-        if doubts := cautions(given_fields(spec), plan, earlier, shared.statistics.values(), capabilities):
+        doubts = cautions(given_fields(spec), plan, earlier, shared.statistics.values(), capabilities)
+        doubts += _planned_without(absent)
+        if doubts:
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
 
@@ -252,6 +266,32 @@ class Planner:
             message = f'the ConfigMap "{name}" holds files that are not text: {binary}; put them into an image'
             raise UnresolvableError(FieldError(("spec", "model"), message))
         return code_of(found.get("data") or {})
+
+
+def _may_wait(spec: FederatedJobSpec, status: FederatedJobStatusDict, now: datetime) -> bool:
+    """Return whether a job has been without a plan for less than its `rounds.deadline`.
+
+    The wait for a version must end, because an external site counts for no quorum, and a job can run without it.
+    """
+    admitted = conditions.find(status.get("conditions") or (), "Admitted")
+    since = conditions.read_time(admitted["lastTransitionTime"]) if admitted else None
+    return now - (since or now) < spec.rounds.deadline
+
+
+def _waiting_for_versions(absent: list[str], spec: FederatedJobSpec) -> Problem:
+    text = (
+        f"model.auto waits up to {show_duration(spec.rounds.deadline)} (rounds.deadline) for the version of each "
+        f"external site; connect or remove {listed(absent)}"
+    )
+    return Problem(reasons.WAITING_FOR_SITES, text[:2048])
+
+
+def _planned_without(absent: list[str]) -> Iterator[str]:
+    if absent:
+        yield (
+            f"the plan was made before {listed(absent)} had connected; to test the model there, install at least the "
+            "version of the training sites"
+        )
 
 
 def _digest(plan: str) -> str:

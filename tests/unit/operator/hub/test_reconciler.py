@@ -190,6 +190,25 @@ async def test_an_automatic_job_waits_for_every_site_and_names_the_remedy(hub, p
     assert remedy in find(hub.api.status["conditions"], "Admitted")["message"]
 
 
+async def test_an_automatic_job_waits_a_while_for_an_external_site_whose_absence_does_not_change_the_plan():
+    wanted = spec(**AUTOMATIC, evaluation={"externalSites": ["east"]})
+    late, never = Hub(), Hub()
+    for hub in (late, never):
+        hub.caches.sites.put(stored({"metadata": {"name": "east"}, "spec": {}}))
+        for site in set(SITES) - {"east"}:
+            join(hub, site, sharing(statistics()), version="0.9.0")
+        assert await settle(hub, wanted) == []
+        admitted = find(hub.api.status["conditions"], "Admitted")
+        assert (admitted["reason"], "east" in admitted["message"]) == ("WaitingForSites", True)
+
+    join(late, "east", version="0.9.0")
+    never.now += wanted.rounds.deadline
+
+    (plan,) = await settle(late, wanted)
+    assert await settle(never, wanted) == [plan]
+    assert "east" in find(never.api.status["conditions"], "SettingsChecked")["message"]
+
+
 async def test_the_effort_is_full_only_if_every_trainer_gets_a_gpu():
     async def plan(requested, offered, **auto):
         hub = Hub()
