@@ -203,6 +203,9 @@ RENAMED: dict[str, str] = {
     "fedward_autoconfig.segmentation.configure_segmentation": (
         "fedward_autoconfig.segmentation.rules.configure_segmentation"
     ),
+    "fedward_autoconfig.segmentation.sparse_vector.secure_average_warning": (
+        "fedward_autoconfig.segmentation.sparse_vector.untuned_warning"
+    ),
     "fedward_autoconfig.segmentation.inherit_regions": "fedward_autoconfig.segmentation.rules.inherit_regions",
     "fedward_autoconfig.segmentation.networks.dynunet": "fedward_autoconfig.segmentation.networks.fitted_topology",
     "fedward_autoconfig.segmentation.networks.stated_dynunet": (

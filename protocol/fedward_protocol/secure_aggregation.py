@@ -4,7 +4,8 @@ Bonawitz et al.: Practical Secure Aggregation for Privacy-Preserving Machine Lea
 https://eprint.iacr.org/2017/281
 
 An update is a vector of 32-bit integers. Its word 0 is the number of training cases, the others are the weighted values
-in the order of the update's layout. Sums and masks are taken modulo 2³².
+in the order of the update's layout. Where weights are a power of the cases, a last word has the weight. Sums and masks
+are taken modulo 2³².
 
 The secret sharing is our own, because `cryptography` has none and PyCryptodome shares only 16 bytes. Flower's SecAgg+
 draws its masks from a seed of 32 bits, which a hub can try out.
@@ -27,7 +28,7 @@ from numpy.typing import NDArray
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import STATISTICS, Layout, TensorFile, Values, blocks
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, STATISTICS, Layout, TensorFile, Values, blocks
 
 Words = NDArray[np.uint32]
 
@@ -45,6 +46,8 @@ _SECRET_NBYTES = 32
 _WORDS_PER_BLOCK = 4  # of AES
 _HEADROOM = 3
 """A tensor's fixed-point range is about 2 to this power times the tensor's largest magnitude."""
+_USUAL_SHARE_OF_CAP = 1 / 32
+"""The training cases of a usual site, as a share of the cap."""
 
 
 def weight_cap(plan: Plan) -> int:
@@ -125,19 +128,41 @@ def pairwise(site: str, private: bytes, others: Mapping[str, bytes], context: by
     return [Mask(agree(private, public, context), other < site) for other, public in others.items() if other != site]
 
 
-def exponents(model: TensorFile, plan: Plan | None = None) -> list[int]:
-    """Return for each tensor the exponent e of its fixed-point range: an update's values must lie within ±2^e."""
+def exponents(model: TensorFile, plan: Plan | None = None, *, has_fine_ranges: bool = False) -> list[int]:
+    """Return for each tensor the exponent e of its fixed-point range: an update's values must lie within ±2^e.
+
+    The ranges of an open round are computed again after a restart, also by a later release, so they must never change
+    without a new argument. `has_fine_ranges` is false for a round that version 0.8 or an earlier one has opened.
+    """
     layout = model.layout.encoded("fp32")
     private = plan.training.differential_privacy if plan else None
     if private and private.shared_noise:
         return [SHARED_NOISE_EXPONENT] * len(layout.specs)
-    # A new network's statistics are zeros and ones, whatever its data are like.
-    unbounded = {spec.name for spec in layout.specs if spec.name.endswith(STATISTICS) and spec.name not in PROFILES}
-    largest = {spec.name: 128.0 if spec.name in unbounded else 0.125 for spec in layout.specs}
+    largest = {spec.name: _least_magnitude(spec.name, layout, has_fine_ranges) for spec in layout.specs}
     for name, start, stop in blocks(layout):
         values = model.read(name, start, stop)
         largest[name] = max(largest[name], float(values.max()), -float(values.min()))
-    return [math.ceil(math.log2(value)) + _HEADROOM for value in largest.values()]
+    headroom = _HEADROOM + (_headroom_for_weights(plan) if plan else 0)
+    return [math.ceil(math.log2(value)) + headroom for value in largest.values()]
+
+
+def _least_magnitude(name: str, layout: Layout, has_fine_ranges: bool) -> float:
+    """Return the magnitude that sets a tensor's range while its own values are smaller."""
+    if not name.endswith(STATISTICS) or name in PROFILES:
+        return 0.125
+    # A wider range would round a pretrained encoder's smallest variances by as much as their own size.
+    # This one has room for scans whose intensities spread ten times as widely as normalised ones.
+    has_unit = f"{name.rpartition('.')[0]}.unit" in layout.offsets
+    if has_fine_ranges and (has_unit or name == LARGEST_COMPONENT_VOTES):
+        return 4.0
+    # A new network's statistics are zeros and ones, whatever its data are like.
+    return 128.0
+
+
+def _headroom_for_weights(plan: Plan) -> int:
+    """Return the further bits of range for a `weightExponent` below 1, which scales a small site's update down less."""
+    growth = plan.aggregation.weight_of(_USUAL_SHARE_OF_CAP) / _USUAL_SHARE_OF_CAP
+    return max(0, math.floor(math.log2(growth)))
 
 
 def resolution(plan: Plan, exponent: int) -> float:
@@ -154,25 +179,42 @@ class FixedPoint:
     """
 
     def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int]) -> None:
-        self._sites, self._cap = len(plan.training_sites), weight_cap(plan)
+        self._sites = len(plan.training_sites)
+        self._rule = plan.aggregation
+        self._largest_weight = self._rule.weight_of(weight_cap(plan))
+        self._weight_unit = self._largest_weight / ((2**32 - 1) // self._sites)
         self._units = {
             spec.name: resolution(plan, exponent) for spec, exponent in zip(layout.specs, ranges, strict=True)
         }
         starts = np.cumsum([1, *(spec.size for spec in layout.specs)]).tolist()
         self._starts = dict(zip(self._units, starts, strict=False))
+        self.weight_word: int | None = None if self._rule.exponent == 1 else starts[-1]
+        """The index of the weight in the masked vector; None if the number of training cases is the weight."""
 
     def word(self, name: str, start: int) -> int:
         """Return the index in the masked vector of element `start` of the tensor `name`."""
         return int(self._starts[name]) + start
 
+    def encode_weight(self, samples: int) -> Words:
+        """Encode the weight of a site with this number of `samples`, which is at most the cap, as one word."""
+        return word(round(self._rule.weight_of(samples) / self._weight_unit))
+
+    def decode_weight(self, total: int) -> float:
+        """Convert the sum of the sites' encoded weights back into the sum of their weights."""
+        return total * self._weight_unit
+
+    def share_in_use(self, weight: float) -> float:
+        """Return the share of the integers' range that sites with this sum of weights use for their values."""
+        return weight / (self._largest_weight * self._sites)
+
     def encode(self, name: str, values: Values, samples: int) -> Words:
-        """Encode a block of the tensor `name` as fixed-point integers, weighted by the site's number of `samples`.
+        """Encode a block of the tensor `name` as fixed-point integers, times the weight of the site's `samples`.
 
         Raises:
             RefusedError: FILTER_FAILED, the sum could overflow.
         """
         limit = 2**31 / self._sites * (1 - 2**-20)
-        scaled = values * np.float32(samples / self._cap / self._units[name])
+        scaled = values * np.float32(self._rule.weight_of(samples) / self._largest_weight / self._units[name])
         if not -limit <= scaled.min() <= scaled.max() <= limit:
             detail = f"{name} contains NaN or changes by more than can be added up; lower training.optimizer.lr, start "
             detail += "from trained weights, or exclude the tensor with a filter"
@@ -180,12 +222,12 @@ class FixedPoint:
         np.rint(scaled, out=scaled)
         return scaled.astype(np.int32).view(np.uint32)
 
-    def decode(self, name: str, total: Words, samples: int) -> Values:
+    def decode(self, name: str, total: Words, samples: float) -> Values:
         """Convert a block of the tensor `name`, summed over the sites, back into the weighted mean of their updates.
 
         `samples` is the sum of the sites' weights.
         """
-        return total.view(np.int32) * np.float32(self._units[name] * self._cap / samples)
+        return total.view(np.int32) * np.float32(self._units[name] * self._largest_weight / samples)
 
 
 def word(number: int) -> Words:

@@ -200,7 +200,7 @@ def _decide_phase(
     if masking is not None and masking.step != Step.MASK:
         posted = {site: post.at for site, post in masking.posts.get(masking.step, {}).items()}
         verdict = close_round(_delivery(state, posted, away), rounds, masking.opened_at, now)
-        return _act_on(verdict, events.MaskingStepClosed(at=now, step=masking.step), state)
+        return _act_on(verdict, events.MaskingStepClosed(at=now, step=masking.step, has_fine_ranges=True), state)
     if state.phase is Phase.TRAINING:
         return _decide_round(state, away, now)
     return _decide_evaluation(state, away, advanced, now)

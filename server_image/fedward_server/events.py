@@ -155,6 +155,8 @@ class MaskingStepClosed(Event):
 
     kind: Literal["MaskingStepClosed"] = "MaskingStepClosed"
     step: int
+    has_fine_ranges: bool = False
+    """Whether an aggregator of version 0.9 or later has closed the step, which selects the fixed-point ranges."""
 
 
 class UpdateArrived(Event):
@@ -169,6 +171,8 @@ class UpdateArrived(Event):
     samples: int
     masked_samples: int = 0
     """The masked number of training cases, which replaces `samples` with secure aggregation."""
+    masked_weight: int = Field(0, exclude_if=lambda value: not value)
+    """The masked weight, if the plan's weights are a power of the cases."""
     report: Report
     release: Release | None
     submit_seconds: float

@@ -69,7 +69,7 @@ class Job:
         self.connections = Connections(state.plan.sites, clock.now())
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
-        self._exponents: tuple[int, Sequence[int]] = (-1, ())
+        self._exponents: tuple[tuple[int, bool] | None, Sequence[int]] = (None, ())
 
     @property
     def plan(self) -> Plan:
@@ -97,9 +97,11 @@ class Job:
         masking, model = self.state.masking, self.state.latest
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
-        if self._exponents[0] != model.round:
-            ranges = await asyncio.to_thread(lambda: exponents(TensorFile(self.models.path(model.round)), self.plan))
-            self._exponents = (model.round, ranges)
+        is_fine = masking.has_fine_ranges
+        if self._exponents[0] != (model.round, is_fine):
+            path = self.models.path(model.round)
+            ranges = await asyncio.to_thread(lambda: exponents(TensorFile(path), self.plan, has_fine_ranges=is_fine))
+            self._exponents = ((model.round, is_fine), ranges)
         return self._exponents[1]
 
     async def record(self, make_event: Callable[[JobState, float], events.AnyEvent | None]) -> None:

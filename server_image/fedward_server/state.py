@@ -85,6 +85,8 @@ class Masking:
     step: int = Step.ADVERTISE_KEYS
     posts: Mapping[int, Mapping[str, events.MaskingPosted]] = field(default_factory=dict)
     """The sites' answers, by step and then by site."""
+    has_fine_ranges: bool = False
+    """The argument of `secure_aggregation.exponents` for the ranges that the sites have received."""
 
     def received(self, step: int) -> dict[str, bytes]:
         """Return the message that each site has sent in a step of the secure aggregation, by site."""
@@ -93,6 +95,12 @@ class Masking:
     def add(self, post: events.MaskingPosted) -> Masking:
         """Return a copy of this state with `post` added."""
         return replace(self, posts={**self.posts, post.step: {**self.posts.get(post.step, {}), post.site: post}})
+
+    def after(self, closed: events.MaskingStepClosed) -> Masking:
+        """Return a copy of this state in which the next step is open."""
+        step = closed.step + 1
+        has_fine_ranges = closed.has_fine_ranges if step == Step.MASK else self.has_fine_ranges
+        return replace(self, step=step, opened_at=closed.at, has_fine_ranges=has_fine_ranges)
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,8 +305,7 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
         case events.MaskingPosted():
             return replace(state, masking=state.masking and state.masking.add(event))
         case events.MaskingStepClosed():
-            masking = state.masking and replace(state.masking, step=event.step + 1, opened_at=event.at)
-            return replace(state, masking=masking)
+            return replace(state, masking=state.masking and state.masking.after(event))
         case events.UpdateArrived():
             return _take_update(state, event)
         case events.RoundClosed():

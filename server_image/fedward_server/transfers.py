@@ -256,6 +256,7 @@ def _arrived(
         nbytes=header.nbytes,
         samples=header.samples,
         masked_samples=header.masked_samples,
+        masked_weight=header.masked_weight,
         report=read_report(header.report),
         release=read_release(header),
         submit_seconds=now - started,

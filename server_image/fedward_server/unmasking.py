@@ -18,6 +18,9 @@ from fedward_server.state import Masking
 
 Step = pb.MaskingStep
 
+_LEAST_SHARE_IN_USE = 2**-17
+"""With less of the integers' range, a tensor's mean would be rounded by over 0.05 % of its largest value."""
+
 
 class UnmaskedMean:
     """The weighted mean of masked updates, computed block by block.
@@ -29,7 +32,8 @@ class UnmaskedMean:
         digest: the SHA-256 of `model`.
 
     Raises:
-        RefusedError: SECURE_AGGREGATION_FAILED, a site has posted wrong shares or another model's masks.
+        RefusedError: SECURE_AGGREGATION_FAILED, a site has posted wrong shares or another model's masks, or the
+            weights are too small for their cap.
     """
 
     def __init__(
@@ -40,8 +44,9 @@ class UnmaskedMean:
         model: TensorFile,
         digest: bytes,
     ) -> None:
+        self._model = model
         self._files = [open_update(path, model.layout, "fp32") for _, path in arrived]
-        ranges = secagg.exponents(model, plan)
+        ranges = secagg.exponents(model, plan, has_fine_ranges=masking.has_fine_ranges)
         self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges)
         first = arrived[0][0]
         context = secagg.round_context(plan, first.attempt, first.round)
@@ -50,10 +55,26 @@ class UnmaskedMean:
             self._masks = _masks_of_sum(plan, masking, {update.site for update, _ in arrived}, context, shared)
         except (ValueError, KeyError) as error:
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"a site posted wrong shares: {error}") from error
-        counts = np.array([update.masked_samples for update, _ in arrived], np.uint32)
-        (self._samples,) = secagg.apply_masks(self._masks, counts.sum(dtype=np.uint32, keepdims=True), 0).tolist()
-        if not 0 < self._samples <= secagg.weight_cap(plan) * len(arrived):
+        samples = self._sum_of([update.masked_samples for update, _ in arrived], 0)
+        if not 0 < samples <= secagg.weight_cap(plan) * len(arrived):
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, "the masks do not cancel out")
+        self._weight = float(samples)
+        if self._numbers.weight_word is not None:
+            total = self._sum_of([update.masked_weight for update, _ in arrived], self._numbers.weight_word)
+            self._weight = self._numbers.decode_weight(total)
+        # A begun job goes on if its large sites miss a round.
+        least_share = _LEAST_SHARE_IN_USE if first.round == 1 else 0
+        if self._numbers.share_in_use(self._weight) <= least_share:
+            detail = (
+                f"the sites have far fewer cases than the cap of {secagg.weight_cap(plan)}, so rounding would spoil "
+                "their sum; start a new job whose training.weightCap is about the largest site's number of cases"
+            )
+            raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
+
+    def _sum_of(self, masked: Sequence[int], index: int) -> int:
+        """Return the unmasked sum of one word of each site, which has this index in their vectors."""
+        total = np.array(masked, np.uint32).sum(dtype=np.uint32, keepdims=True)
+        return int(secagg.apply_masks(self._masks, total, index)[0])
 
     def read(self, name: str, start: int, stop: int) -> Values:
         """Return the mean of elements start…stop of a tensor."""
@@ -61,7 +82,13 @@ class UnmaskedMean:
         for file in self._files:
             total += file.read(name, start, stop).view(np.uint32)
         secagg.apply_masks(self._masks, total, self._numbers.word(name, start))
-        return self._numbers.decode(name, total, self._samples)
+        mean = self._numbers.decode(name, total, self._weight)
+        if name.endswith(".running_var"):
+            # Rounding must not take a variance of nearly zero below it, where batch normalisation gives NaN.
+            lowest = -self._model.read(name, start, stop)
+            largest_error = self._numbers.decode(name, secagg.word(len(self._files)), self._weight)
+            np.maximum(mean, lowest, out=mean, where=mean > lowest - largest_error)
+        return mean
 
 
 def _masks_of_sum(plan: Plan, masking: Masking, arrived: set[str], context: bytes, shared: bytes) -> list[secagg.Mask]:

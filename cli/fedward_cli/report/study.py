@@ -186,7 +186,7 @@ def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
     if left_out := [site.name for site in result.sites if is_left_out(site, result)]:
         yield f"No update of {', '.join(left_out)} is in the model, so those training cases are not counted."
     if result.network and result.network.is_secure:
-        yield "Secure aggregation hides the number of training cases."
+        yield "With secure aggregation, sites do not report their numbers of training cases."
     if folds := [f"{site.validation_fold} at {site.name}" for site in result.sites if site.validation_fold is not None]:
         yield f"The validation cases are one fold of a cross-validation (validationFold): {', '.join(folds)}."
     if any(split.split != "validation" for split in board):

@@ -15,7 +15,7 @@ from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.advice import Advice
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, network_names
-from fedward_protocol.plan import FedAvg, FedAvgM, Plan, SparseVector
+from fedward_protocol.plan import FedAvgM, Plan, SparseVector
 from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
 
 ROUNDS = 60
@@ -113,30 +113,12 @@ def untuned_warning(plan: Plan) -> Iterator[str]:
         remedy = f"they exist only for a {tuned}, and model.initial is a {network.name}, so train a new model"
     elif len(filters) > 1 or plan.training.differential_privacy:
         remedy = "make svt the only filter of a job without differential privacy"
-    elif isinstance(plan.aggregation, FedAvg) and plan.aggregation.is_secure:
-        yield from secure_average_warning(plan)
-        return
     else:
         remedy = (
             f"they need the effort quick, a pretrained {tuned}, no aggregation but FedAvgM, no own image, and "
             "version 0.6 at all sites"
         )
     yield Advice("the job lacks the settings for the filter svt, so the model will probably learn little", remedy)
-
-
-def secure_average_warning(plan: Plan) -> Iterator[str]:
-    """Warn if a job combines the filter `svt` with secure FedAvg, whose updates the filter's noise will drown.
-
-    The API server fills in FedAvg when a job sets only `aggregation.secure`, and the settings tuned for `svt` need
-    FedAvgM.
-    """
-    has_only_svt = [each.name for each in plan.privacy.filters] == ["svt"] and not plan.training.differential_privacy
-    is_secure_average = isinstance(plan.aggregation, FedAvg) and plan.aggregation.is_secure
-    if has_only_svt and is_secure_average and plan.rounds.count:
-        yield Advice(
-            "with FedAvg, the default of secure aggregation, the filter svt will probably drown the updates in noise",
-            "set aggregation.algorithm to FedAvgM, for which an automatic job at quick effort adapts its training",
-        )
 
 
 def _rounded(value: float) -> float:

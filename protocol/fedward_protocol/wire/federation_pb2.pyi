@@ -1774,6 +1774,7 @@ class UpdateHeader(_message.Message):
     EPSILON_FIELD_NUMBER: _builtins.int
     DELTA_FIELD_NUMBER: _builtins.int
     MASKED_SAMPLES_FIELD_NUMBER: _builtins.int
+    MASKED_WEIGHT_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     round: _builtins.int
     digest: _builtins.bytes
@@ -1788,6 +1789,8 @@ class UpdateHeader(_message.Message):
     delta: _builtins.float
     masked_samples: _builtins.int
     """replaces `samples` with secure aggregation"""
+    masked_weight: _builtins.int
+    """beside it, if the plan's weightExponent is not 1"""
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
@@ -1811,10 +1814,11 @@ class UpdateHeader(_message.Message):
         epsilon: _builtins.float = ...,
         delta: _builtins.float = ...,
         masked_samples: _builtins.int = ...,
+        masked_weight: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "release", b"release", "report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "masked_samples", b"masked_samples", "model_digest", b"model_digest", "nbytes", b"nbytes", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "masked_samples", b"masked_samples", "masked_weight", b"masked_weight", "model_digest", b"model_digest", "nbytes", b"nbytes", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,3 +32,15 @@ def test_a_change_that_does_not_fit_is_refused_by_name(encoded, name, change):
     with pytest.raises(RefusedError, match=name) as refused:
         encoded(name, change)
     assert refused.value.reason is Reason.FILTER_FAILED
+
+
+def test_a_small_variance_of_a_pretrained_encoder_survives_at_a_small_site(tmp_path):
+    write_tensors(tmp_path / "model", {"bn.running_var": np.float32([0.1]), "bn.unit": np.float32([3])})
+    model = TensorFile(tmp_path / "model")
+    numbers = FixedPoint(make_plan(), model.layout, exponents(model, has_fine_ranges=True))
+
+    words = numbers.encode("bn.running_var", np.float32([1e-5]), 20)
+
+    # Times the squared unit, the error stays below the 1e-5 that batch normalisation adds to a variance.
+    assert numbers.decode("bn.running_var", words, 20) == pytest.approx(1e-5, abs=1e-5 / 3**2)
+    assert exponents(model) == [10, 5]  # for a round that version 0.8 has opened

@@ -16,6 +16,7 @@ from fedward_protocol.plan import FedAvg, Rounds
 from fedward_protocol.reasons import Reason
 from fedward_protocol.tensors import TensorFile, encode_update, read_tensors
 from fedward_protocol.wire import federation_pb2 as pb
+from fedward_server import events, state
 
 SITES = ("central", "east", "north", "south")
 ROUNDS = Rounds(count=2, quorum=3, deadline_s=5, grace_s=1)
@@ -110,3 +111,10 @@ async def test_a_site_that_comes_after_the_masks_are_agreed_waits_for_the_next_r
         await central.masking.wait(central.token, 1)
         async with Site(bench, "south") as south:
             assert (await south.instruction("wait")).why == "the next round"
+
+
+def test_a_round_keeps_the_ranges_that_an_earlier_release_has_sent():
+    earlier = events.MaskingStepClosed(at=1, step=pb.MaskingStep.SHARE_KEYS)
+    later = events.MaskingStepClosed(at=2, step=pb.MaskingStep.CHECK_CONSISTENCY, has_fine_ranges=True)
+
+    assert not state.Masking(0).after(earlier).after(later).has_fine_ranges

@@ -496,6 +496,7 @@ def _noise_facts(plan: Plan) -> dict[str, float]:
 
 def _hide_number_of_cases(header: pb.UpdateHeader, release: Release) -> None:
     header.masked_samples = release.masked_samples
+    header.masked_weight = release.masked_weight
     header.samples = 0
     header.report.steps = 0
     # The exact mean would reveal its denominator, the number of steps.

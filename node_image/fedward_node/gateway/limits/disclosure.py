@@ -107,6 +107,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "UpdateHeader.epsilon": Rule.DROPPED,
     "UpdateHeader.delta": Rule.DROPPED,
     "UpdateHeader.masked_samples": _audited("update", "samples"),
+    "UpdateHeader.masked_weight": _audited("update", "samples"),
     "UpdateReport.metrics": _audited("update", "metrics"),
     "UpdateReport.train_loss": _audited("update", "loss"),
     "UpdateReport.fetch_seconds": _audited("update", "seconds"),

@@ -256,6 +256,7 @@ class Release:
         seconds: how long filtering took.
         masked_samples: the masked number of training cases, with secure aggregation.
         nbytes_in: length of a whole update in fp32. That of the trainer's file would reveal how many values changed.
+        masked_weight: the masked weight, with secure aggregation and an exponent on the weights.
     """
 
     digest: str
@@ -268,6 +269,7 @@ class Release:
     seconds: float = 0.0
     masked_samples: int = 0
     nbytes_in: int = 0
+    masked_weight: int = 0
 
 
 _OWN_REASONS = (Reason.FILTER_FAILED, Reason.STORAGE_FULL, Reason.ROUND_CLOSED)
@@ -338,6 +340,7 @@ def filter_update(
             meaningful=best is not None and Loss(best.epsilon, best.delta).is_meaningful,
             seconds=time.monotonic() - started,
             masked_samples=masked.samples if masked else 0,
+            masked_weight=masked.weight if masked else 0,
             nbytes_in=model.encoded("fp32").nbytes,
         )
     except BaseException as error:

@@ -81,6 +81,13 @@ class MaskedUpdate:
         """The site's number of training cases, with the random masks of secure aggregation added."""
         return int(secagg.apply_masks(self.masks, secagg.word(self.cases), 0)[0])
 
+    @property
+    def weight(self) -> int:
+        """The site's weight with the masks added; 0 in a job whose weights are the numbers of training cases."""
+        if self.numbers.weight_word is None:
+            return 0
+        return int(secagg.apply_masks(self.masks, self.numbers.encode_weight(self.cases), self.numbers.weight_word)[0])
+
     def read(self, name: str, start: int, stop: int) -> Values:
         """Return masked elements of a tensor; this makes it a `BlockSource`."""
         words = self.numbers.encode(name, self.update.read(name, start, stop), self.cases)

@@ -5,6 +5,7 @@ import os
 import struct
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from types import SimpleNamespace
 
 import grpc
@@ -17,7 +18,7 @@ from tests.unit.node.factories import DAY, FEDERATION, SITE, make_plan
 
 from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol.pki import Authority, Certificate, Identity
-from fedward_protocol.plan import FedAvg, Rounds
+from fedward_protocol.plan import FedAvg, Rounds, Training
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.secure_aggregation import (
     Mask,
@@ -70,6 +71,7 @@ class Round:
     def __init__(self, folder, authority):
         self.plan, self.folder, self.authority, self.posts, self.ranges = PLAN, folder, authority, {}, {}
         self.attempt = self.round = 1
+        self.weights = {}
         self.sites = {site: Masking(folder / site, self.certify(site, self.authority)) for site in SITES}
         self.model = folder / "model.safetensors"
         write_model(self.model)
@@ -107,6 +109,7 @@ class Round:
         plain = TensorFile(path)
         masked = self.sites[site].mask(self.token(site), self.plan, header, plain, plain.layout)
         encode_update(path, masked, plain.layout, "fp32")
+        self.weights[site] = masked.weight
         return update, path, masked.samples
 
     async def unmask(self, submitted):
@@ -114,16 +117,20 @@ class Round:
         signatures = await self.ask_all(Step.CHECK_CONSISTENCY, submitted, digests)
         await self.ask_all(Step.UNMASK, submitted, signatures)
 
-    def mean(self, submitted):
+    def unmasked(self, submitted):
         masking = state.Masking(0.0)
         for step, posts in self.posts.items():
             for site, data in posts.items():
                 masking = masking.add(events.MaskingPosted(at=0.0, site=site, step=step, data=data))
+        update = partial(SimpleNamespace, attempt=self.attempt, round=self.round)
         arrived = [
-            (SimpleNamespace(site=site, attempt=self.attempt, round=self.round, masked_samples=samples), path)
+            (update(site=site, masked_samples=samples, masked_weight=self.weights[site]), path)
             for site, (_, path, samples) in submitted.items()
         ]
-        mean = UnmaskedMean(self.plan, masking, arrived, TensorFile(self.model), MODEL)
+        return UnmaskedMean(self.plan, masking, arrived, TensorFile(self.model), MODEL)
+
+    def mean(self, submitted):
+        mean = self.unmasked(submitted)
         return {"w": mean.read("w", 0, 200_003), "b": mean.read("b", 0, 6).reshape(3, 2)}
 
     async def sum(self, sites):
@@ -148,6 +155,42 @@ async def test_the_sum_is_right_whoever_is_lost_after_the_masks_are_agreed(opene
     for name, values in found.items():
         expected = np.average([update[name] for update, _, _ in submitted.values()], axis=0, weights=weights)
         np.testing.assert_allclose(values, expected, atol=1e-5)
+
+
+@pytest.mark.parametrize(("exponent", "cap"), [(0, None), (0.5, 50), (0.5, 10**6), (1.5, 3600), (2, None)])
+async def test_sites_count_with_a_power_of_their_capped_cases(opened, exponent, cap):
+    rule = FedAvg(secure=True, weight_exponent=exponent)
+    opened.plan = PLAN.model_copy(update={"aggregation": rule, "training": Training(weight_cap=cap)})
+    await opened.agree()
+    submitted = {site: opened.submit(site) for site in SITES if site != "east"}
+    await opened.unmask(submitted)
+
+    weights = [min(SAMPLES[site], cap or 1024) ** exponent for site in submitted]
+    for name, values in opened.mean(submitted).items():
+        expected = np.average([update[name] for update, _, _ in submitted.values()], axis=0, weights=weights)
+        np.testing.assert_allclose(values, expected, atol=1e-5)
+    assert len(set(opened.weights.values())) == len(submitted)  # masks hide that weights are equal
+
+
+@pytest.mark.parametrize(("exponent", "cap"), [(2, 10**6), (None, 10**9)])
+async def test_a_cap_that_would_round_the_updates_away_gives_no_model(opened, exponent, cap):
+    rule = FedAvg(secure=True, weight_exponent=exponent)
+    opened.plan = PLAN.model_copy(update={"aggregation": rule, "training": Training(weight_cap=cap)})
+    with pytest.raises(RefusedError, match="weightCap"):
+        await opened.sum(SITES)
+
+
+async def test_rounding_makes_no_variance_negative(opened):
+    variances = np.linspace(0, 1, 100, dtype=np.float32)
+    write_tensors(opened.model, {"norm.running_var": variances})
+    opened.update_of = lambda _: {"norm.running_var": -variances}
+    await opened.agree()
+    submitted = {site: opened.submit(site) for site in ("east", SITE, "north")}
+    await opened.unmask(submitted)
+
+    after = variances + opened.unmasked(submitted).read("norm.running_var", 0, 100)
+
+    assert 0 == after.min() < after.max() < 2e-4
 
 
 def is_random(words):
