@@ -40,7 +40,14 @@ PATTERNS = {
             "masking/*.json",
             "masking/*.latest",
         ],
-        "bookkeeping": ["operator-events/*", "pending-records/*", "retention.json", "policy.json", "maintenance.lock"],
+        "bookkeeping": [
+            "operator-events/*",
+            "pending-records/*",
+            "erasures/*",
+            "retention.json",
+            "policy.json",
+            "maintenance.lock",
+        ],
     },
     "audit log": {"records": ["*.jsonl", ".lock"]},
     "aggregator": {

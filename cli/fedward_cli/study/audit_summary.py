@@ -214,6 +214,8 @@ def describe_site_event(event: str, facts: Facts) -> str | None:
     else:
         return None
     parts += [f"Rounds charged to {dataset} from the log: {count}" for dataset, count in facts["charged"].items()]
+    parts += [f"An undone erasure was repeated for all patients of {job}" for job in facts.get("erased_again", ())]
+    parts += [f"The cohort of {job} is lost" for job in facts.get("lost_cohorts", ())]
     return ". ".join(parts) + "."
 
 

@@ -71,6 +71,10 @@ class Answer:
         self.lines += [prefix + line for line in described or ["no job's cohort has this patient"]]
         self.lines += [f"{prefix}{job} continues a model that they trained" for job in found.get("continued", ())]
         self.is_known |= bool(uses)
+        self.lines += [
+            f"{prefix}{each['job']} on {each['dataset']} may have used them; its cohort was lost in a restore"
+            for each in found.get("lost", ())
+        ]
         if set(found["keys"]) - {key_id(key)}:
             self.obstacles.append("some cohorts were fixed with an earlier key, and cannot be searched without it")
         return uses

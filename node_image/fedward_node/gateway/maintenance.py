@@ -33,6 +33,7 @@ from fedward_node.gateway.integrity.continuity import (
 )
 from fedward_node.gateway.integrity.guarded_log import Paths, explain_damage, paused_gateway
 from fedward_node.gateway.integrity.policies import Policies, charge_missing, explain_removal
+from fedward_node.gateway.integrity.restored_patients import explain_undone_erasures, settle_patients
 from fedward_node.gateway.readiness import find_problem
 from fedward_protocol.files import replacing
 from fedward_protocol.pki import CertificateFolder
@@ -53,6 +54,7 @@ def find_problems(paths: Paths) -> list[str]:
         problems.append(explain_damage(damage))
     uncharged = count_rounds(find_uncharged(ledger, sealed_records(paths.audit))).total()
     problems += find_obstacles(ledger, paths.audit, Installation.read(paths.operator_key), uncharged)
+    problems += explain_undone_erasures(paths.state, paths.audit)
     problems += (explain_removal(*each) for each in Policies(paths.state).removed().items())
     return [each for each in problems if each]
 
@@ -84,6 +86,7 @@ def begin_chain(paths: Paths, digest: str, decision: Facts) -> Facts:
         "broken": found.broken and found.broken.replace(f"{paths.audit}/", ""),
     }
     facts = paths.origin() | decision | {"follows": follows, "charged": charge_missing(paths.state, [paths.audit])}
+    facts |= settle_patients(paths.state, [paths.audit])
     # The summary of the new chain needs these to state the patients' guarantee.
     facts["unbounded"] = [name for name in ledger.datasets() if ledger.has_unbounded_updates(name)]
     facts["spent_delta"] = {name: ledger.reported_delta(name) for name in ledger.datasets()}
@@ -104,6 +107,7 @@ def settle(
     """Bring the privacy ledger up to date after a restore, so that the gateway may send results again.
 
     Every update and score that the audit log or its copies record as sent is added to the ledger if it is missing.
+    Erasures that the restore has undone are repeated, and the jobs whose cohorts it has lost are noted.
 
     Args:
         paths: the folders of a gateway that is paused.
@@ -145,6 +149,7 @@ def settle(
         "renamed": {name: successor for name, successor in successors.items() if successor},
         "retired": [name for name, successor in successors.items() if successor is None],
         "lost": lost,
+        **settle_patients(paths.state, [*copies, paths.audit]),
     }
     for path in log_files(longer) if longer else ():
         with path.open("rb") as source, replacing(paths.audit / path.name, 0o640) as target:

@@ -15,7 +15,8 @@ from fedward_node.gateway.budgets.accounting import DEFAULT_DELTA
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.integrity.policies import Policies
 from fedward_node.gateway.storage.cohorts import CohortStore
-from fedward_node.gateway.storage.erasure import Holdings, PendingRecords, StoredJob
+from fedward_node.gateway.storage.erasure import Holdings, PendingRecords, RequestedErasures, StoredJob
+from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_protocol.datasets.erasure import Cause, Selection, erased_record
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
@@ -35,6 +36,8 @@ def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
     heirs = [each.job for each in records if each.job.uid not in trained and trained.intersection(each.continues)]
     return {
         "uses": [use.model_dump(mode="json", by_alias=True) for use in uses],
+        # These jobs may have used any patient of their data set.
+        "lost": [asdict(each) for uid, each in LostCohorts(state).read().items() if not store.cohort(uid).members],
         "continued": [f"{job.namespace}/{job.name}" for job in heirs],
         "stripped": digests_of_copies(state / "models"),
         "keys": sorted({store.cohort(record.job.uid).key for record in records} - {""}),
@@ -86,7 +89,7 @@ def copies_of(
             holders[stored.job.uid] = stored.dataset
         has_volume = stored.job.uid in volumes
         if erase and (copies or has_volume):
-            stored.erase(copies, Cause.REQUEST, PendingRecords(state).append, by=by or None, volume=has_volume)
+            stored.erase(copies, Cause.REQUEST, RequestedErasures(state).append, by=by or None, volume=has_volume)
     return {
         "copies": found,
         "jobs": holders,

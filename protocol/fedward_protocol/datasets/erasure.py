@@ -31,6 +31,7 @@ class Cause(StrEnum):
     LAST_DAY = "last day"
     RETENTION = "retention"
     POLICY = "change of policy"
+    RESTORE = "a restore had undone an erasure"
 
 
 def erased_record(dataset: str, cause: Cause) -> dict[str, JsonValue]:

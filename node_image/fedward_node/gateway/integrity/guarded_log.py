@@ -29,6 +29,7 @@ from fedward_node.gateway.integrity.continuity import (
     note_origin,
 )
 from fedward_node.gateway.integrity.policies import charge_missing
+from fedward_node.gateway.integrity.restored_patients import explain_undone_erasures
 from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.reasons import Reason, RefusedError
@@ -164,7 +165,11 @@ class GuardedLog:
         if uncharged and not self._is_local and self._catch_up(ledger, installation):
             uncharged = 0
         self._show_uncharged(uncharged)
-        if not self._is_local and (obstacles := list(find_obstacles(ledger, folder, installation, uncharged))):
+        obstacles: list[str] = []
+        if not self._is_local:
+            obstacles += find_obstacles(ledger, folder, installation, uncharged)
+            obstacles += explain_undone_erasures(self._paths.state, folder)
+        if obstacles:
             self._close(". Also, ".join(obstacles))
             return
         try:

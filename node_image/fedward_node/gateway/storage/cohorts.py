@@ -20,6 +20,7 @@ from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.scores.departures import Departures, PartSize
 from fedward_node.gateway.scores.evaluations import Report
 from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean
+from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part, PatientUse
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.files import write_file
@@ -115,6 +116,7 @@ class Cohorts:
 
     def __init__(self, state: Path, audit: JobAudit) -> None:
         self._store = CohortStore(state)
+        self._lost = LostCohorts(state)
         self._models = state / "models"
         self._audit = audit
         self._writing = asyncio.Lock()
@@ -144,6 +146,10 @@ class Cohorts:
             if before.members and not cohort.follows(before):
                 raise RefusedError(Reason.PLAN_MISMATCH, "the job's cohort is fixed; its patients can only leave")
             cohort = await asyncio.to_thread(before.updated_by, cohort)
+            lost = None if before.members else self._lost.read().get(token.job.uid)
+            if lost and lost.digest != cohort.digest():
+                detail = "a restore has lost the job's cohort, and the data have changed since; start a new job"
+                raise RefusedError(Reason.PLAN_MISMATCH, detail)
             if cohort == before:
                 return
             record = self._store.record(token.job.uid) or self._new_record(token, "")

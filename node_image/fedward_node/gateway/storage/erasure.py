@@ -7,7 +7,7 @@ import uuid
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -21,6 +21,9 @@ from fedward_protocol.kept_models import CASES, Receipt, list_models
 from fedward_protocol.plan import JobIdentity
 
 Append = Callable[[str, Mapping[str, JsonValue]], None]
+
+ERASURE_ID = "erasure"
+"""The fact that identifies an erasure on request in the audit log. Releases up to 0.8 recorded none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +68,10 @@ class Holdings:
                 yield from self._kept(receipt, CASES, Content.SCORES, rest)
             if selection.patients:
                 yield from self._of_label_check(receipt)
+
+    def of_all_patients(self, stored: StoredJob) -> Iterator[Copy]:
+        """Yield each file of a job that holds patient data, with the function that erases all of that data."""
+        return self.older_than(stored, datetime.max.replace(tzinfo=UTC))
 
     def older_than(self, stored: StoredJob, limit: datetime) -> Iterator[Copy]:
         """Yield each file of a job with patient data unused since `limit`, with the function that erases that data."""
@@ -119,6 +126,28 @@ class Retention:
     def _days(self) -> int | None:
         days: int | None = json.loads(self._path.read_text()) if self._path.exists() else None
         return days
+
+
+class RequestedErasures:
+    """Stores a random id of each erasure on request, by which a state from before that erasure is recognised."""
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "erasures"
+        self._pending = PendingRecords(state)
+
+    def append(self, event: str, facts: Mapping[str, JsonValue]) -> None:
+        """Store the id of a new erasure, and queue its audit record."""
+        erasure = uuid.uuid4().hex
+        self.add(erasure)
+        self._pending.append(event, {**facts, ERASURE_ID: erasure})
+
+    def add(self, erasure: str) -> None:
+        """Store that the erasure with this id has been done."""
+        write_file(self._folder / uuid.UUID(erasure).hex, "")
+
+    def ids(self) -> set[str]:
+        """Return the ids of the erasures that have been done."""
+        return {path.name for path in self._folder.glob("*")}
 
 
 class PendingRecords:

@@ -9,14 +9,19 @@ from datetime import UTC, datetime
 
 import pytest
 from tests.unit.node.factories import DAY, FEDERATION, SITE, refusal_of
+from tests.unit.node.gateway.calls.test_delivery import WEIGHTS, files
+from tests.unit.node.gateway.storage.test_erasure import KEY, have_fingerprints, keep_cohort, store_job
 
 from fedward_cli.study.audit_summary import Summary
+from fedward_cli.study.patients import Answer
 from fedward_node.gateway import maintenance
 from fedward_node.gateway.audit_log.audit import AuditLog, read_records, verify
 from fedward_node.gateway.audit_log.log_copies import digest_log
 from fedward_node.gateway.integrity.guarded_log import GuardedLog, Paths, paused_gateway
 from fedward_node.gateway.integrity.policies import Policies
+from fedward_node.gateway.records import copies_of, uses_of
 from fedward_node.gateway.storage.erasure import PendingRecords
+from fedward_protocol.datasets.cohort import pseudonym
 from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.pki import Authority, Identity
 from fedward_protocol.plan import GaussianNoise
@@ -400,3 +405,67 @@ def test_the_summary_says_what_has_changed_in_the_policy():
         "The policy changed: networkPolicy.accepted = dns@1; "
         "datasets.liver.privacy.budget.epsilon = 9; approval removed."
     )
+
+
+def record_cohorts(site, pod):
+    for facts in site.audit.of("cohort"):
+        pod.log.append("cohort", facts)
+
+
+@pytest.mark.parametrize("remedy", ["settle", "settle from an export", "archive"])
+async def test_a_restore_brings_no_erased_patient_back(site, pod, remedy):
+    await store_job(site, "1,'007,0.5\r\n3,9,0.5\r\n")
+    state, patient = pod.paths.state, pseudonym(KEY, "007")
+    snapshots = {volume: pod.copy(volume, f"{volume}-snapshot") for volume in ("state", "audit")}
+    copies_of(state, KEY, patient, erase=True)
+    assert (pod.restart(), pod.restart(), pod.settle()["erased_again"]) == (None, None, [])
+    assert "cases.csv" in files(site), "without a restore, the other patients' scores stay"
+    export = pod.copy("audit", "export")
+
+    pod.put_back("state", snapshots["state"])
+    assert copies_of(state, KEY, patient)["copies"]
+    assert "before an erasure" in pod.restart()
+    assert maintenance.find_problems(pod.paths) == [pod.log.obstacle]
+    if remedy == "archive":
+        pod.archive("archive")
+    elif remedy == "settle":
+        pod.settle()
+    else:
+        pod.put_back("audit", snapshots["audit"])
+        pod.settle(export)
+
+    assert (pod.log.obstacle, copies_of(state, KEY, patient)["copies"]) == (None, [])
+    assert (files(site)["model.safetensors"], len(uses_of(state, patient)["uses"])) == (WEIGHTS, 1)
+    assert any("erasure was repeated" in text for _, text in Summary(read_records(pod.paths.audit)).history)
+
+
+async def test_a_restore_brings_back_no_fingerprint_of_a_patient_who_has_opted_out(site, pod):
+    await keep_cohort(site)
+    snapshot = pod.copy("state", "snapshot")
+    await keep_cohort(site, left=0)
+    record_cohorts(site, pod)
+    pod.settle()
+    assert have_fingerprints(site) == [False, True, True]
+    pod.put_back("state", snapshot)
+    pod.settle()
+    assert not any(have_fingerprints(site))
+
+
+async def test_a_job_whose_cohort_is_lost_is_named_and_goes_on_only_with_the_same_patients(site, pod):
+    def doubts():
+        answer = Answer()
+        answer.add_uses(uses_of(pod.paths.state, pseudonym(KEY, "007")), KEY)
+        return [line for line in answer.lines if "may have used" in line]
+
+    snapshot = pod.copy("state", "snapshot")
+    await keep_cohort(site)
+    record_cohorts(site, pod)
+    pod.put_back("state", snapshot)
+
+    (job,) = pod.settle()["lost_cohorts"]
+
+    pod.archive("archive")
+    assert [line.split()[0] for line in doubts()] == [job]
+    assert await refusal_of(keep_cohort(site, left=0)) is Reason.PLAN_MISMATCH
+    await keep_cohort(site)
+    assert doubts() == []
