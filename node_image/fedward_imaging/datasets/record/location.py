@@ -12,6 +12,9 @@ from pathlib import Path
 from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
 
 _UNUSED_S = 30 * 86_400
+_MANY_FILES = 1000
+_MANY_BYTES = 200 * 10**6
+"""A data set below both sizes is soon read again, which does not justify thumbnails in a user's cache."""
 _DATABASE = "cases.db"
 _SOURCE = "data-set"
 """The file with the path of a record's data set. Its time of modification is that of the record's last use."""
@@ -27,9 +30,15 @@ def record_folder(root: Path) -> Path | None:
 
 
 def prepare_file(root: Path) -> Path | None:
-    """Create the folder for a data set's record, and return the path of its database; None if there can be none."""
+    """Create the folder for a data set's record, and return the path of its database; None if it gets none.
+
+    A small data set gets a record only in a folder that the user has named. One from an earlier check is deleted.
+    """
     with suppress(OSError):
         if root.is_dir() and (folder := record_folder(root)):
+            if not (os.environ.get(RECORD_VARIABLE) or _is_large(root)):
+                shutil.rmtree(folder, ignore_errors=True)
+                return None
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             note = folder / _SOURCE
             note.touch()
@@ -37,6 +46,22 @@ def prepare_file(root: Path) -> Path | None:
                 note.write_bytes(bytes(_resolved(root)))
             return folder / _DATABASE
     return None
+
+
+def _is_large(root: Path) -> bool:
+    entries = 0
+    nbytes = 0
+    # Folders count too, so that a loop of links ends.
+    for parent, folders, files in os.walk(root, followlinks=True):
+        entries += len(folders) + len(files)
+        if entries >= _MANY_FILES:
+            return True
+        for name in files:
+            with suppress(OSError):
+                nbytes += Path(parent, name).stat().st_size
+            if nbytes >= _MANY_BYTES:
+                return True
+    return False
 
 
 def delete_abandoned() -> None:

@@ -256,3 +256,19 @@ def test_an_erasure_finds_the_record_of_a_copys_source(pictures, tmp_path):
     site, _ = (each.folder for each in split_dataset(pictures, tmp_path / "sites", sites=2).parts.values())
     check(site)
     assert set(local_records([site])) == {record_folder(site), record_folder(pictures)}
+
+
+def test_only_a_large_data_set_leaves_thumbnails_in_a_users_cache(pictures, tmp_path, monkeypatch):
+    monkeypatch.delenv(RECORD_VARIABLE)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    first = check(pictures)
+    assert not (tmp_path / "cache").exists()
+
+    with (pictures / "ballast").open("wb") as file:
+        file.truncate(200 * 10**6)
+    check(pictures)
+    assert not check(pictures)[1]
+
+    (pictures / "ballast").unlink()
+    assert check(pictures) == first
+    assert not record_folder(pictures).exists()
