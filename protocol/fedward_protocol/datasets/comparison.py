@@ -229,7 +229,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
     if lacking := tuple(site for site in sites if counts[site].keys() != names.keys()):
         held = {site: listed((names[key] for key in keys), separator=" + ") or "none" for site, keys in counts.items()}
         message = f'the classes of "{target}" are {_by_site(held)}'
-        remedy = "A site may lack a class. If two names mean the same, use one of them at every site."
+        remedy = "A site may lack a class, or have too few patients to name it."
         # Two names that one site uses side by side do not mean the same.
         apart = [
             f"{names[one]} and {names[other]}"
@@ -237,7 +237,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
             if not any(one in own and other in own for own in counts.values())
         ]
         if apart:
-            message += f". No site has both {listed(apart, 3, ', or ')}"
+            remedy += f" If {listed(apart, 3, ', or ')} mean the same, use one of the names at every site."
         needs_action = bool(apart) or not all(counts.values())
         yield Difference(NoticeCode.CLASSES_DIFFER, lacking, message, remedy, needs_action=needs_action)
     totals = {site: sum(filter(None, each.values())) for site, each in counts.items() if None not in each.values()}
