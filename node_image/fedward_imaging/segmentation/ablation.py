@@ -16,6 +16,7 @@ from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.validation import score_cases
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
+from fedward_protocol.scores.described import described_cases
 from fedward_protocol.scores.region_metrics import without_channel
 
 
@@ -42,13 +43,15 @@ def with_ablations(
     values = dict(single.values)
     scored = [index for index, dice in enumerate(values["dice"]) if not math.isnan(dice)]
     present = {index: set(range(len(channels))).difference(cases[index]()["absent"]) for index in scored}
+    is_described = described_cases("dice", values["dice"], single.drawn)
     for position, channel in enumerate(channels):
         holders = [index for index in scored if position in present[index]]
-        # The difference from the Dice with all channels describes only the patients who have this one.
-        if is_small_group(len({single.patients[index] for index in holders}), min_cases):
-            continue
         # Without its only channel, a case is no scan that the model would be given.
         wanted = [index for index in holders if len(present[index]) > 1]
+        # The difference from the Dice with all channels describes only the patients who have this one, and a label.
+        groups = (holders, [index for index in holders if is_described[index]])
+        if any(is_small_group(len({single.patients[index] for index in group}), min_cases) for group in groups):
+            continue
         items = [partial(_without, cases[index], position) for index in wanted]
         reduced = score_cases(network, items, [names[index] for index in wanted], plan, task)
         if task.stopped:

@@ -13,6 +13,7 @@ import numpy as np
 from fedward.scores import CaseScores
 from fedward_node.trainer.case_table import case_table
 from fedward_node.trainer.decisions import decided
+from fedward_node.trainer.group_sizes import described_patients, group_sizes
 from fedward_node.trainer.held_out_labels import revised
 from fedward_node.trainer.program import Result
 from fedward_node.trainer.subgroups import add_subgroups
@@ -83,6 +84,7 @@ class Evaluations:
                 targets = self._plan.data.targets
                 histograms = with_mistakes(scores.histograms(), scores.predictions(), scores.patients, targets)
                 evaluation.summaries.CopyFrom(Summaries(moments, histograms).message())
+                evaluation.summaries.MergeFrom(pb.Summaries(group_sizes=group_sizes(scores)))
             if is_test:
                 add_subgroups(evaluation, scores, self._plan)
         # It is repeated with each evaluation, because the hub drops an update that comes late.
@@ -171,8 +173,9 @@ def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str], min
     def gain(name: str) -> Moments:
         of_alone = [alone.values[name][position] for position in order]
         in_both = summarise(np.add(federated.values[name], of_alone), federated.patients).patients
-        # All other patients are false alarms with a known score, and the gateway sees only the federated model's count.
-        if not in_both or is_small_group(in_both, min_cases):
+        # The gateway sees only the federated model's counts, and a gain gives away the other model's mean.
+        sizes = (in_both, described_patients(federated, name), described_patients(alone, name))
+        if not in_both or any(is_small_group(size, min_cases) for size in sizes):
             return Moments()
         return difference_of_means(federated.values[name], of_alone, federated.patients)
 

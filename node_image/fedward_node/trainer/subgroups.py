@@ -9,6 +9,7 @@ import numpy as np
 
 from fedward.scores import CaseScores
 from fedward_protocol.plan import Plan
+from fedward_protocol.scores.described import described_cases
 from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -32,6 +33,8 @@ def _exact_cases(scores: CaseScores, plan: Plan) -> pb.SingleCases:
     metrics = [task.default_metric, *of_regions(task.default_metric, plan)] if task else []
     for metric in scores.values.keys() & metrics:
         cases.metrics[metric].values.extend(scores.values[metric])
+        is_described = described_cases(metric, scores.values[metric], scores.drawn)
+        cases.described[metric].values.extend(is_described.astype(float).tolist())
     for name, known in scores.predictions().items():
         _, ranks = np.unique(known.scores, return_inverse=True)
         parts = ((cases.labels, known.is_positive), (cases.decisions, known.is_predicted), (cases.ranks, ranks))

@@ -79,6 +79,7 @@ _LOWER_WORDS = frozenset({"distance", "dist", "hd", "asd", "masd", "msd", "ece",
 _HIGHER_WORDS = frozenset(
     {"dsc", "nsd", "jaccard", "miou", "precision", "recall", "auprc", "map", "mcc", "kappa", "r2", "psnr", "ssim"}
 )
+_OVERLAP_WORDS = frozenset({"dice", "dsc", "nsd", "iou", "miou", "jaccard"})
 _SHARE_WORDS = frozenset({"normalized", "normalised", "similarity", "within"})
 """Words that can turn a distance into a share to maximize, as in normalized surface distance."""
 
@@ -124,6 +125,11 @@ def is_quality(name: str) -> bool:
 def is_error(name: str) -> bool:
     """Return whether a name is that of a well-known metric of which less is better."""
     return direction_of(name) == "minimize"
+
+
+def is_overlap(name: str) -> bool:
+    """Return whether a name mentions a measure of the overlap of two masks, such as Dice."""
+    return not _OVERLAP_WORDS.isdisjoint(_words(name))
 
 
 def digits_of(name: str) -> int:

@@ -78,8 +78,18 @@ def of_regions(measure: str, plan: Plan) -> list[str]:
     return [f"{measure}_{region}" for region in plan.data.regions or ()]
 
 
+def regions_among(measure: str, names: Collection[str]) -> set[str]:
+    """Return those of `names` of which `measure` is the mean, as "dice" is of dice_liver and dice_tumour."""
+    return {name for name in names if name.startswith(f"{measure}_") and name != _ET_PRESENT}
+
+
 def revealing_metrics(
-    counts: Mapping[str, int], withheld: Collection[str], without_count: Collection[str], keep: str
+    counts: Mapping[str, int],
+    withheld: Collection[str],
+    without_count: Collection[str],
+    keep: str,
+    fixed: Collection[str] = (),
+    with_small_remainder: Collection[str] = (),
 ) -> set[str]:
     """Return the metrics that a site must also withhold, because the hub could compute a withheld number from them.
 
@@ -88,6 +98,8 @@ def revealing_metrics(
         withheld: the metrics that are withheld already, because they describe too few patients.
         without_count: the metrics that may leave only without their number of cases.
         keep: the metric that selects the model; another one is withheld instead where that suffices.
+        fixed: the metrics that describe nobody, such as those of false alarms only. Withholding one hides nothing.
+        with_small_remainder: the means that describe too few patients once all their regions are subtracted.
     """
     found = set()
     if _ET_PRESENT in withheld:  # the other cases add only fixed values to these
@@ -95,12 +107,12 @@ def revealing_metrics(
     elif _ET_PRESENT in without_count and "dice_et" in counts:
         found.add(_ET_PRESENT)
     for measure in (each for each in MEASURES if each in counts):
-        regions = {name for name in counts if name.startswith(f"{measure}_") and name != _ET_PRESENT}
+        regions = regions_among(measure, counts)
         hidden = regions & {*withheld, *found}
         are_mixed = hidden == regions and len(regions) > 1
-        if hidden and not are_mixed:
-            # The mean over all regions minus the other regions would be the hidden ones.
-            others = sorted(regions - hidden - {keep}, key=lambda name: (counts[name], name))
+        if (hidden or measure in with_small_remainder) and not are_mixed:
+            # The mean over all regions minus the other regions would be the hidden ones, or the small remainder.
+            others = sorted(regions - hidden - {keep, *fixed}, key=lambda name: (counts[name], name))
             found.add(others[0] if others else measure)
         elif not hidden and len(regions) > 1 and (padded := regions.intersection(without_count)):
             # The mean over all regions weights each by its true count, which one division would give.

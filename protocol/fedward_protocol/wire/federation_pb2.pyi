@@ -200,6 +200,27 @@ class Summaries(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class GroupSizesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___GroupSize: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___GroupSize | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     MOMENTS_FIELD_NUMBER: _builtins.int
     HISTOGRAMS_FIELD_NUMBER: _builtins.int
     GAINS_FIELD_NUMBER: _builtins.int
@@ -208,6 +229,7 @@ class Summaries(_message.Message):
     CASES_FIELD_NUMBER: _builtins.int
     SUBGROUPS_FIELD_NUMBER: _builtins.int
     LABEL_CHECK_FIELD_NUMBER: _builtins.int
+    GROUP_SIZES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def moments(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
         """by metric"""
@@ -242,6 +264,10 @@ class Summaries(_message.Message):
     def label_check(self) -> Global___LabelCheck:
         """the site's latest, which may be of an earlier model"""
 
+    @_builtins.property
+    def group_sizes(self) -> _containers.MessageMap[_builtins.str, Global___GroupSize]:
+        """by metric; from the trainer to its gateway, which does not pass it on"""
+
     def __init__(
         self,
         *,
@@ -253,14 +279,40 @@ class Summaries(_message.Message):
         cases: Global___SingleCases | None = ...,
         subgroups: _abc.Iterable[Global___SubgroupSums] | None = ...,
         label_check: Global___LabelCheck | None = ...,
+        group_sizes: _abc.Mapping[_builtins.str, Global___GroupSize] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "histograms", b"histograms", "label_check", b"label_check", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Summaries: _TypeAlias = Summaries  # noqa: Y015
+
+@_typing.final
+class GroupSize(_message.Message):
+    """The patients whom a metric describes (fedward_protocol.scores.described)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATIENTS_FIELD_NUMBER: _builtins.int
+    BEYOND_REGIONS_FIELD_NUMBER: _builtins.int
+    patients: _builtins.int
+    beyond_regions: _builtins.int
+    """of a mean over regions: those who remain when the regions' sums are subtracted"""
+    def __init__(
+        self,
+        *,
+        patients: _builtins.int = ...,
+        beyond_regions: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["beyond_regions", b"beyond_regions", "patients", b"patients"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GroupSize: _TypeAlias = GroupSize  # noqa: Y015
 
 @_typing.final
 class LabelCheck(_message.Message):
@@ -665,6 +717,27 @@ class SingleCases(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class DescribedEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___SingleCases.Column: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___SingleCases.Column | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PATIENTS_FIELD_NUMBER: _builtins.int
     METRICS_FIELD_NUMBER: _builtins.int
     PROBABILITIES_FIELD_NUMBER: _builtins.int
@@ -672,6 +745,7 @@ class SingleCases(_message.Message):
     SUBGROUPS_FIELD_NUMBER: _builtins.int
     RANKS_FIELD_NUMBER: _builtins.int
     DECISIONS_FIELD_NUMBER: _builtins.int
+    DESCRIBED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def patients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """the same number for the cases of one patient"""
@@ -698,6 +772,10 @@ class SingleCases(_message.Message):
     def decisions(self) -> _containers.MessageMap[_builtins.str, Global___SingleCases.Column]:
         """1 if the class is predicted, else 0"""
 
+    @_builtins.property
+    def described(self) -> _containers.MessageMap[_builtins.str, Global___SingleCases.Column]:
+        """for exact subgroups, by metric: 1 if it describes the case, else 0"""
+
     def __init__(
         self,
         *,
@@ -708,10 +786,11 @@ class SingleCases(_message.Message):
         subgroups: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
         ranks: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
         decisions: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
+        described: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["decisions", b"decisions", "labels", b"labels", "metrics", b"metrics", "patients", b"patients", "probabilities", b"probabilities", "ranks", b"ranks", "subgroups", b"subgroups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["decisions", b"decisions", "described", b"described", "labels", b"labels", "metrics", b"metrics", "patients", b"patients", "probabilities", b"probabilities", "ranks", b"ranks", "subgroups", b"subgroups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

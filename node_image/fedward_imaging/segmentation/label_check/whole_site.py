@@ -37,11 +37,13 @@ def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence
         return Evidence()
     by_confidence = sorted(patients, key=lambda cases: -fmean(each.confidence[each.present].mean() for each in cases))
     agreements = [fmean(each.dice[each.present].mean() for each in cases) for cases in by_confidence]
+    is_drawn = [any(each.drawn.any() for each in cases) for cases in by_confidence]
+    third = len(agreements) // 3
     sizes = {name: _size(patients, region) for region, name in enumerate(names)}
     by_label = {name: _dice(patients, region) for region, name in enumerate(names) if len(names) > 1}
     evidence = Evidence(
-        agreement=Estimate.of(agreements),
-        confident_agreement=Estimate.of(agreements[: len(agreements) // 3]),
+        agreement=_mean_dice(agreements, sum(is_drawn)),
+        confident_agreement=_mean_dice(agreements[:third], sum(is_drawn[:third])),
         by_label={name: each for name, each in by_label.items() if each is not None},
         sizes={region: each for region, each in sizes.items() if each is not None},
     )
@@ -50,7 +52,17 @@ def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence
 
 def _dice(patients: Sequence[Patient], region: int) -> Estimate | None:
     scores = ([each.dice[region] for each in cases if not math.isnan(each.dice[region])] for cases in patients)
-    return Estimate.of([fmean(own) for own in scores if own])
+    drawn = sum(any(each.drawn[region] for each in cases) for cases in patients)
+    return _mean_dice([fmean(own) for own in scores if own], drawn)
+
+
+def _mean_dice(scores: Sequence[float], drawn: int) -> Estimate | None:
+    """Return the mean of the patients' scores, of whom only the `drawn` ones with a label count towards `minCases`.
+
+    The others are false alarms with a Dice of 0. If there are only those, the mean is nobody's score, and all count.
+    """
+    estimate = Estimate.of(scores)
+    return replace(estimate, patients=drawn) if estimate and drawn else estimate
 
 
 def _size(patients: Sequence[Patient], region: int) -> Estimate | None:

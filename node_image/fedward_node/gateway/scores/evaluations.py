@@ -12,6 +12,7 @@ from pydantic import JsonValue
 from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.scores.confusion_matrix import with_released_mistakes, without_mistakes
+from fedward_node.gateway.scores.group_sizes import described_by_metric
 from fedward_node.gateway.scores.label_check import evidence_facts, released_evidence
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
@@ -67,10 +68,7 @@ def release(
         else:
             histograms |= without_mistakes(protected)
     rounded = _counts_with_small_complement(leaving.metrics, given.moments, min_cases)
-    withheld = _means_of_few_patients(leaving.metrics, given.moments, min_cases)
-    withheld |= {name for name, mean in received.metrics.items() if mean.count and name not in leaving.metrics}
-    counts = {name: mean.count for name, mean in received.metrics.items() if mean.count}
-    withheld |= revealing_metrics(counts, withheld, rounded, keep=plan.evaluation.metric)
+    withheld = _withheld_means(received, leaving, given.moments, rounded, min_cases, plan.evaluation.metric)
     if _has_withheld_class(given.histograms, histograms):
         # Every mean includes that class: the accuracy of a model that always predicts it is its size.
         withheld = set(leaving.metrics)
@@ -91,6 +89,26 @@ def release(
         if name in rounded
     }
     _replace_scores(leaving, means, summaries)
+
+
+def _withheld_means(
+    received: Report,
+    leaving: Report,
+    moments: Mapping[str, Moments],
+    rounded: Collection[str],
+    min_cases: int,
+    keep: str,
+) -> set[str]:
+    """Return the metrics that describe too few patients, and those from which the hub could compute them."""
+    described = described_by_metric(received.summaries)
+    counts = {name: mean.count for name, mean in received.metrics.items() if mean.count}
+    withheld = _means_of_few_patients(leaving.metrics, moments, min_cases)
+    withheld |= {name for name, patients in described.items() if is_small_group(patients, min_cases)}
+    withheld |= {name for name in counts if name not in leaving.metrics}
+    fixed = {name for name, patients in described.items() if not patients}
+    sizes = received.summaries.group_sizes
+    with_small_remainder = {name for name, each in sizes.items() if is_small_group(each.beyond_regions, min_cases)}
+    return withheld | revealing_metrics(counts, withheld, rounded, keep, fixed, with_small_remainder)
 
 
 def _has_withheld_class(given: Mapping[str, Histogram], released: Mapping[str, Histogram]) -> bool:

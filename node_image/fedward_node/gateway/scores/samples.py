@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from fedward_node.gateway.scores.evaluations import Report
+from fedward_node.gateway.scores.group_sizes import described_by_metric
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -43,7 +44,7 @@ class Coverage:
 
     Attributes:
         model: the digest of the validated model, in hexadecimal.
-        patients: the number of patients behind the job's metric, and with and without each class.
+        patients: the number of patients whom the job's metric scores and describes, and with and without each class.
     """
 
     model: str
@@ -54,7 +55,7 @@ class Coverage:
     def of(cls, received: Report, metric: str, model_digest: bytes, *, is_sample: bool) -> Coverage:
         """Read the numbers of patients from a trainer's message."""
         summaries = Summaries.read(received.summaries)
-        patients = {}
+        patients = {"described": described_by_metric(received.summaries).get(metric, 0)}
         for name, histogram in summaries.histograms.items():
             patients[f"with {name}"] = histogram.positive.patients
             patients[f"without {name}"] = histogram.negative.patients

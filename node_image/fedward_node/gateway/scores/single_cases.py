@@ -10,6 +10,7 @@ from google.protobuf.message import DecodeError
 from numpy.typing import NDArray
 
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.described import described_cases
 from fedward_protocol.scores.estimates.predictions import Floats
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -99,6 +100,16 @@ class Cases:
         if len(values) != len(self.patients):
             raise RefusedError(Reason.BAD_METRICS, "the scores of single cases have different lengths")
         return np.array(values)
+
+    def scored(self, metric: str) -> Mask:
+        """Return for each case whether it has a score."""
+        return np.asarray(np.isfinite(self.column(self.message.metrics, metric)))
+
+    def described(self, metric: str) -> Mask:
+        """Return for each case whether a metric describes it. For a trainer before 0.9, the scores decide."""
+        if metric in self.message.described:
+            return np.asarray(self.column(self.message.described, metric) == 1)
+        return described_cases(metric, self.column(self.message.metrics, metric))
 
     def subgroups(self, allowed: Mapping[str, Sequence[str]]) -> Iterator[Subgroup]:
         """Yield a subgroup for each column and value in `allowed`, even if it has no members.

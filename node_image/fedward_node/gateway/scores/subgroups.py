@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import logging
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from pathlib import Path
 
 import numpy as np
@@ -76,32 +76,43 @@ def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> 
             yield from _of_classes(cases, groups, names, allowance.min_cases)
     task = plan.model.built_in_task
     if task is not None and not scored and task.default_metric in totals.moments:
-        known = _sums_through_regions(cases, of_regions(task.default_metric, plan), totals.moments)
-        yield from _of_metric(cases, groups, task.default_metric, allowance.min_cases, known)
+        regions = of_regions(task.default_metric, plan)
+        groups = _with_members(groups, [cases.scored(task.default_metric)])
+        # The counts cover all scored patients, but false alarms add nothing to the sums.
+        for covered in (cases.scored, cases.described):
+            known = _sums_through_regions(cases, regions, totals.moments, covered)
+            groups = _releasable(cases, groups, [covered(task.default_metric)], allowance.min_cases, known)
+        yield from _of_metric(cases, groups, task.default_metric)
 
 
-def _sums_through_regions(cases: Cases, metrics: Sequence[str], leaving: Container[str]) -> list[Floats]:
+def _with_members(groups: Sequence[Subgroup], totals: Sequence[Mask]) -> list[Subgroup]:
+    return [group for group in groups if any(group.members[total].any() for total in totals)]
+
+
+def _sums_through_regions(
+    cases: Cases, metrics: Sequence[str], leaving: Container[str], covered: Callable[[str], Mask]
+) -> list[Floats]:
     """Return the weighted sums of case scores that the hub can derive from the site's totals for single regions.
 
     Each is given as one weight for each case. `metrics` are the regions' metrics, and `leaving` those that are sent. A
     case's overall score is the mean over the regions that it has. So the totals of some regions add up to a weighted
-    sum of overall scores, if their cases have no other region.
+    sum of overall scores, if their cases have no other region. `covered` gives the cases that count in a region.
     """
-    is_scored = {name: np.isfinite(cases.column(cases.message.metrics, name)) for name in metrics}
-    families: list[tuple[set[str], Floats]] = []
-    for name, own in is_scored.items():
-        related = [(names, counts) for names, counts in families if counts[own].any()]
-        families = [(names, counts) for names, counts in families if not counts[own].any()]
+    regions_of_case = np.sum([cases.scored(name) for name in metrics], axis=0, dtype=np.float64)
+    families: list[tuple[set[str], Mask]] = []
+    for name in metrics:
+        own = covered(name)
+        related = [(names, members) for names, members in families if members[own].any()]
+        families = [(names, members) for names, members in families if not members[own].any()]
         joined = {name}.union(*(names for names, _ in related))
-        families.append((joined, sum((counts for _, counts in related), own.astype(np.float64))))
-    return [counts for names, counts in families if counts.any() and all(name in leaving for name in names)]
+        families.append((joined, np.logical_or.reduce([own, *(members for _, members in related)])))
+    derivable = [members for names, members in families if members.any() and all(name in leaving for name in names)]
+    return [np.where(members, regions_of_case, 0.0) for members in derivable]
 
 
-def _of_metric(
-    cases: Cases, groups: Sequence[Subgroup], name: str, min_cases: int, known: Sequence[Floats]
-) -> Iterator[SubgroupSums]:
+def _of_metric(cases: Cases, groups: Sequence[Subgroup], name: str) -> Iterator[SubgroupSums]:
     scores = cases.column(cases.message.metrics, name)
-    for group in _releasable(cases, groups, [np.isfinite(scores)], min_cases, known):
+    for group in groups:
         members = group.members & np.isfinite(scores)
         moments = summarise(scores[members].tolist(), cases.patients[members].tolist())
         yield SubgroupSums(group.column, group.value, name, moments=moments)
@@ -116,7 +127,7 @@ def _of_classes(
     """
     labels = {name: cases.column(cases.message.labels, name) for name in names}
     totals = [own == label for own in labels.values() for label in (1, 0)]
-    releasable = _releasable(cases, groups, totals, min_cases)
+    releasable = _releasable(cases, _with_members(groups, totals), totals, min_cases)
     for name in names:
         ranks = cases.column(cases.message.ranks, name)
         is_correct = cases.column(cases.message.decisions, name) == labels[name]
@@ -157,8 +168,6 @@ def _releasable(
     sums = [np.ones(len(cases.patients)), *known]
     taken = []
     for group in groups:
-        if not any(group.members[patients].any() for patients in one_case_each):
-            continue
         membership = np.column_stack([*sums, group.members])
         if not any(_may_isolate(membership[patients], min_cases) for patients in one_case_each):
             sums.append(group.members.astype(np.float64))

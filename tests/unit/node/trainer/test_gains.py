@@ -45,3 +45,7 @@ def test_false_alarms_count_against_the_model_that_raises_them(order):
 def test_false_alarms_do_not_fill_up_a_small_group():
     federated, alone = scored([0.9, 0, 0, 0, 0]), scored([0.7, *[np.nan] * 4])
     assert [set(gains(federated, alone, ["dice"], least)) for least in (1, 5)] == [{"dice"}, set()]
+
+
+def test_false_alarms_of_both_models_do_not_fill_up_a_small_group():
+    assert not gains(scored([0.9, 0, 0, 0, 0]), scored([0.7, 0, 0, 0, 0]), ["dice"], 5)

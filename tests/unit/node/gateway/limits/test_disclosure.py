@@ -25,7 +25,9 @@ COVERED_AS_A_WHOLE = {
         "cases",
         "subgroups",
         "label_check",
+        "group_sizes",
     },
+    "GroupSize": {"patients", "beyond_regions"},  # never leaves; see tests/attacks/test_false_alarms.py
     "LabelCheck": {
         "is_complete",
         "agreement",
@@ -42,7 +44,7 @@ COVERED_AS_A_WHOLE = {
     "Decisions": {"patients", "cases", "correct"},
     "NoisySums": {"values", "deviation"},
     # These never leave; see test_noisy_scores.py and test_subgroups.py.
-    "SingleCases": {"patients", "metrics", "probabilities", "labels", "subgroups", "ranks", "decisions"},
+    "SingleCases": {"patients", "metrics", "probabilities", "labels", "subgroups", "ranks", "decisions", "described"},
     "Column": {"values"},
     "Moments": {"patients", "cases", "sum", "squares", "cubes"},
     "Histogram": {"positive", "negative", "auc", "threshold", "is_most_probable", "mistakes"},

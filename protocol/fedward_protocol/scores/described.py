@@ -1,0 +1,62 @@
+"""Decide which patients a score describes, because only they count towards `minCases`.
+
+A case whose label lacks a region gets a fixed score: a false alarm has a Dice of 0, and a penalty as its distance. The
+hub can subtract fixed scores from a sum, so they hide nobody.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.known_metrics import split_name
+
+Drawn = Mapping[str, Sequence[bool | None]]
+"""By region, whether each case's label has it."""
+
+_NEARLY_ZERO = 1e-4
+"""A score below this share of the largest one counts as 0, because a smoothed Dice is never exactly 0."""
+_ROUNDING = 1e-9
+
+
+def described_cases(metric: str, values: ArrayLike, drawn: Drawn | None = None) -> NDArray[np.bool_]:
+    """Return for each case whether `metric` describes it.
+
+    These are the scored cases whose label has the metric's region, or any region if the metric is of all. Without
+    `drawn`, as for a researcher's program, they are the cases whose score does not look fixed. Fixed scores are 0, a
+    largest score of 1, and a larger one that several cases share.
+    """
+    scores = np.abs(np.asarray(values, np.float64))
+    is_described: NDArray[np.bool_] = np.isfinite(scores)
+    if drawn:
+        _, region = split_name(metric, drawn)
+        labels = [drawn[region]] if region in drawn else list(drawn.values())
+        is_described &= np.array(labels, bool).any(axis=0)
+        return is_described
+    largest = scores[is_described].max(initial=0.0)
+    is_penalty = largest > 1 and np.count_nonzero(scores == largest) > 1
+    if is_penalty or largest == 1:
+        is_described &= scores < largest
+    is_described &= scores > _NEARLY_ZERO * min(largest, 1.0)
+    return is_described
+
+
+def fewest_described(overlap: Moments) -> int:
+    """Return a lower bound for the patients whose overlap, such as a Dice, is neither 0 nor 1.
+
+    Each score x gets the weight x(1 - x), which is 0 for a fixed score. By Jensen's inequality, the patients are at
+    least the total weight divided by the weight of the weighted mean. The bound is exact if their scores are equal.
+    """
+    weight = overlap.sum - overlap.squares
+    if abs(weight) < _ROUNDING:
+        return 0
+    mean = (overlap.squares - overlap.cubes) / weight
+    if weight > 0 and 0 < mean < 1:
+        bound = weight / (mean * (1 - mean))
+    else:  # The scores have another scale, such as per cent, so only zeros are known to be fixed.
+        bound = overlap.sum**2 / max(overlap.squares, _ROUNDING)
+    return max(1, math.ceil(min(bound, overlap.patients) - _NEARLY_ZERO))
