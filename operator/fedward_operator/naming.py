@@ -57,6 +57,8 @@ PRIVACY_LOSS = "fedward.io/privacy-loss"
 """On the ConfigMap of a plan: the ε that it gives each patient."""
 INSPECT = "fedward.io/inspect"
 """On a SitePolicy: changing the value starts a new inspection of all data sets."""
+RENEW_STATISTICS = "fedward.io/renew-statistics"
+"""On a SitePolicy: the code of one change of a dataset's statistics, which the hospital lets the hub see."""
 
 LABEL_DATASET = "fedward.io/dataset"
 LABEL_CLAIM = "fedward.io/data-claim"

@@ -308,6 +308,7 @@ RENAMED: dict[str, str] = {
     "fedward_operator.site.cache.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.site.isolation.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.site.views.Object": "fedward_operator.manifests.Manifest",
+    "fedward_operator.site.sharing.FEWEST_CHANGES_AFTER_DEPARTURE": "fedward_operator.site.sharing.FEWEST_CHANGES",
     "fedward_protocol.classifier.MOBILENET_FOR_VOLUMES": "fedward_protocol.networks.deprecated.MOBILENET_FOR_VOLUMES",
     "fedward_protocol.classifier.MOBILENET_WITH_PRIVACY": "fedward_protocol.networks.deprecated.MOBILENET_WITH_PRIVACY",
     "fedward_protocol.classifier.has_mobilenet": "fedward_protocol.classifier.trains_all_layers",

@@ -55,6 +55,7 @@ def test_an_uninstalled_hospital_keeps_its_records_policy_and_data(federation):
     secrets = {each for each in kept if each.startswith("secret/")}
     # Kept so that a reinstalled site has the same identity, and can read its cohorts.
     secrets.discard("secret/fedward-audit-backlog")  # exists once an event has had to wait for the gateway
+    secrets.discard("secret/fedward-statistics")  # exists once the site has shared statistics
     assert secrets == {"secret/fedward-cohort-key"} | {
         f"secret/{name}"
         for name in ("fedward-gateway-tls", "fedward-hub-access", "fedward-site-request", "fedward-site-signing")

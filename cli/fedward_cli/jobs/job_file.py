@@ -39,6 +39,7 @@ from fedward_operator.hub.planning import (
     selected_sites,
     show_path,
 )
+from fedward_operator.hub.withheld_scores import withheld_scores
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
@@ -157,10 +158,11 @@ class JobFile:
         """The fields of the spec that the user has set, without those that `model.auto` has chosen."""
         return self.configuration.given if self.configuration else given_fields(self.job.spec)
 
-    def cautions(self, plan: Plan | None = None) -> list[str]:
+    def cautions(self, plan: Plan | None = None, *, has_run: bool = False) -> list[str]:
         """Return the warnings about doubtful settings in `plan`, which defaults to this job's plan.
 
-        If only a hub can resolve the plan, only the spec is checked, which finds fewer of them.
+        If only a hub can resolve the plan, only the spec is checked, which finds fewer of them. Once the job
+        `has_run`, its results show which scores were withheld, so they are no longer predicted.
         """
         of_spec = [warning] if (warning := assumed_direction(self.job.spec)) else []
         if self.omits_declared_test:
@@ -173,6 +175,9 @@ class JobFile:
         of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
         if self.configuration:
             of_spec += other_method(each.reason for each in self.configuration.choices)
+        if self.site_data and not has_run:
+            min_cases = {site: policy.spec.privacy.min_cases for site, policy in self.policies.items()}
+            of_spec += withheld_scores(plan, self.site_data.statistics, min_cases)
         return [*of_spec, *cautions(self.given, plan, self.earlier, sites, capabilities), *of_split]
 
     def data_folder(self, site: str) -> Path:

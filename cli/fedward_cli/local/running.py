@@ -245,7 +245,7 @@ class Run:
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(self._first_model_problems())
-        cautions = (*self.cautions, *self.job.cautions(plan))
+        cautions = (*self.cautions, *self.job.cautions(plan, has_run=True))
         problems += tuple(Problem.of(reasons.SETTINGS_DOUBTFUL, each) for each in cautions)
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)

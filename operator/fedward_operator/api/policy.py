@@ -471,7 +471,14 @@ class LastStatistics(Resource):
     packed: str = Field(max_length=16_384, description="The statistics, compressed")
     patients: Count = Field(description="Usable patients")
     opted_out: Count = Field(description="Patients whom the opt-outs left out")
-    held: bool = Field(description="Whether they are still shared, because too few patients have come or left since")
+    held: bool = Field(description="Whether newer ones stay here, because too few patients have come or left since")
+    warnings: Warnings | None = Field(None, description="The counts of warnings that were shared with them")
+    min_cases: int | None = Field(None, ge=0, description="The minCases under which they were computed")
+    volume: str | None = Field(None, max_length=32, description="Digest of the volume, which outlasts a renaming")
+    renew_with: str | None = Field(
+        None, max_length=32, description="The value of fedward.io/renew-statistics that sends the newer ones"
+    )
+    renewed_with: str | None = Field(None, max_length=32, description="The value that has sent these, if any")
 
 
 class InspectedDataset(Resource):

@@ -23,6 +23,7 @@ class PublishedDataset(Resource):
         "", max_length=REPORT_PARTS * LONGEST_REPORT, description="Packed; empty while there are none"
     )
     warnings: Warnings = Field({}, description="Counts by code")
+    min_cases: int = Field(0, ge=0, description="The policy's minCases for it; a site before 0.9 sends none")
 
 
 class FederatedSiteSpec(Resource):

@@ -39,6 +39,7 @@ from fedward_operator.hub.planning import (
     selected_sites,
 )
 from fedward_operator.hub.statistics import shared_data
+from fedward_operator.hub.withheld_scores import withheld_scores
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
@@ -190,7 +191,8 @@ class Planner:
             versions = [offer.version if offer else "" for site, offer in offers.items() if site not in absent]
             capabilities = capabilities_of(spec, versions)
             ancestors = earlier.plan.lineage if earlier and Capability.ANCESTORS in capabilities else ()
-            statistics = shared_data(spec.data.dataset, self._heartbeats(sites)).statistics
+            of_all_sites = shared_data(spec.data.dataset, self._heartbeats(sites))
+            statistics = of_all_sites.statistics
             job, choices = configured(job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier)
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights, ancestors)
         except UnresolvableError as error:
@@ -209,6 +211,7 @@ class Planner:
             files["warnings.json"] = json.dumps(records)
         doubts = cautions(given_fields(spec), plan, earlier, shared.statistics.values(), capabilities)
         doubts += _planned_without(absent)
+        doubts += withheld_scores(plan, statistics, of_all_sites.min_cases)
         if doubts:
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files

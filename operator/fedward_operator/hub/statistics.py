@@ -28,7 +28,7 @@ _UNREADABLE = "this hub cannot read the statistics, so upgrade it"
 
 @dataclass(frozen=True, slots=True)
 class SharedData:
-    """What the sites have shared about one data set: `statistics` and `warnings`, each by site.
+    """What the sites have shared about one data set: `statistics`, `warnings` and `min_cases`, each by site.
 
     For a site whose statistics are missing, `remedies` says how to get them.
     """
@@ -36,6 +36,7 @@ class SharedData:
     statistics: dict[str, Statistics] = field(default_factory=dict)
     warnings: dict[str, Mapping[str, int]] = field(default_factory=dict)
     remedies: dict[str, str] = field(default_factory=dict)
+    min_cases: dict[str, int] = field(default_factory=dict)
 
     def missing(self) -> Problem | None:
         """Return which sites' statistics a job with `model.auto` waits for, with remedies; None if none are missing."""
@@ -115,6 +116,7 @@ def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> Sha
         else:
             shared.statistics[site] = statistics
             shared.warnings[site] = found.warnings
+            shared.min_cases[site] = found.min_cases
     return shared
 
 

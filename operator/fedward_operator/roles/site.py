@@ -79,7 +79,7 @@ async def add_controllers(
         return await policy_reconciler.reconcile(name)
 
     def released(policy: SitePolicySpec | None) -> dict[str, SharedDataset]:
-        return audit.released(policy_reconciler.shared(policy))
+        return audit.released(policy_reconciler.shared(policy), policy_reconciler.renewals())
 
     def offer() -> FederatedSiteStatusDict:
         policy = reconciler.policy()

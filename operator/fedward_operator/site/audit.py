@@ -197,12 +197,15 @@ class AuditTrail:
             self._queued_retention = _event("retention", facts, before.id if before else "")
             self._add(self._queued_retention)
 
-    def released(self, shared: Mapping[str, SharedDataset]) -> dict[str, SharedDataset]:
+    def released(
+        self, shared: Mapping[str, SharedDataset], renewals: Mapping[str, str] | None = None
+    ) -> dict[str, SharedDataset]:
         """Return the data sets' statistics in the form in which the hub may receive them now.
 
         A data set's statistics are returned only once they are in the audit log. Until then they are queued for the
         log, and only the data set's name is returned. The hub receives the same statistics with every heartbeat, so
-        they are logged when they change, and once a day.
+        they are logged when they change, and once a day. `renewals` has the codes with which the hospital has renewed
+        statistics early.
         """
         if self._send is None:
             return dict(shared)
@@ -212,7 +215,10 @@ class AuditTrail:
             if dataset == released[name]:
                 continue
             content = dataset.model_dump(mode="json", by_alias=True, exclude_none=True, exclude={"name"})
-            event = _event("statistics", {"dataset": name, "shared": content}, self._now().date().isoformat())
+            facts: dict[str, JsonValue] = {"dataset": name, "shared": content}
+            if renewals and name in renewals:
+                facts["renewed_with"] = renewals[name]
+            event = _event("statistics", facts, self._now().date().isoformat())
             if self._queued_statistics.get(name) != event.id:
                 self._queued_statistics[name] = event.id
                 self._add(event)

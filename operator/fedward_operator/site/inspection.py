@@ -6,7 +6,7 @@ import hashlib
 import json
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import cast
 
@@ -14,7 +14,14 @@ from pydantic import ValidationError
 
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api import deprecated
-from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec, SitePolicyStatus
+from fedward_operator.api.policy import (
+    Dataset,
+    InspectedDataset,
+    LastStatistics,
+    SharedDataset,
+    SitePolicySpec,
+    SitePolicyStatus,
+)
 from fedward_operator.api.typed_dicts import SitePolicyStatusDict
 from fedward_operator.conditions import ConditionState, StatusWriter, read_time, show_time
 from fedward_operator.kube import kinds
@@ -24,9 +31,11 @@ from fedward_operator.site import resources
 from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.decide import RETRY_REFUSED_S
 from fedward_operator.site.isolation import INSPECTION
+from fedward_operator.site.membership import SecretStore
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
 from fedward_operator.site.record_claims import ClaimDecision, claim_name, decide_claims
-from fedward_operator.site.sharing import hold_statistics, shared_of, within_terms
+from fedward_operator.site.sharing import hold_statistics, last_statistics, shared_of, volume_digest, within_terms
+from fedward_operator.site.statistics_store import StatisticsStore
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_operator.waiting import PATIENCE, Cause, cause_of
 from fedward_protocol.datasets import erasure
@@ -53,6 +62,8 @@ class ObservedDatasets:
         pods, not_created: each Job's pods, and why one could not be created, by the Job's uid.
         in_use: the names of the datasets that running trainers use.
         is_isolated: the hospital has accepted every NetworkPolicy that allows traffic of the inspection pods.
+        stored: the statistics that the hub last received of each dataset, also under an earlier policy.
+        renewal: the policy's annotation `fedward.io/renew-statistics`.
     """
 
     datasets: Sequence[Dataset]
@@ -65,6 +76,8 @@ class ObservedDatasets:
     now: datetime
     min_cases: int = 0
     is_isolated: bool = True
+    stored: Mapping[str, LastStatistics] = field(default_factory=dict)
+    renewal: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,9 +145,10 @@ def refused_result(dataset: Dataset, refusal: str, seen: ObservedDatasets) -> In
 
 
 def _held(dataset: Dataset, result: InspectedDataset, seen: ObservedDatasets) -> InspectedDataset:
-    before = seen.before.get(dataset.name)
-    last = before.last_statistics if before else None
-    return hold_statistics(result, last, basis_of(dataset, "", seen.min_cases), dataset.min_cases(seen.min_cases))
+    basis = basis_of(dataset, "", seen.min_cases)
+    min_cases = dataset.min_cases(seen.min_cases)
+    last = last_statistics(dataset, seen.before.get(dataset.name), seen.stored, basis, min_cases)
+    return hold_statistics(result, last, basis, min_cases, volume_digest(dataset), seen.renewal)
 
 
 def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: ObservedDatasets) -> _Step:
@@ -275,9 +289,13 @@ def _warnings(results: Sequence[InspectedDataset], datasets: Sequence[Dataset]) 
     for each in results:
         if each.warnings:
             yield f"{each.name}: {show_counts(each.warnings)}"
-        if each.last_statistics and each.last_statistics.held:
-            yield f"{each.name}: the hub keeps the earlier statistics until more patients have come or left"
-        if each.name in requested and each.cases is not None and not (each.shared and each.shared.statistics):
+        if each.name not in requested or each.cases is None:
+            continue
+        if (last := each.last_statistics) and last.held:
+            held = f"{each.name}: changed statistics stay here until more patients have come or left"
+            remedy = f"if the change reveals no patient, annotate the policy with {naming.RENEW_STATISTICS}"
+            yield f"{held}; {remedy}={last.renew_with}" if last.renew_with else held
+        elif not (each.shared and each.shared.statistics):
             yield (
                 f"{each.name}: no statistics to share; they need at least minCases usable patients, a format other "
                 "than files, a trainer image of the operator's version, and label names that compress to 7 kB"
@@ -376,6 +394,7 @@ class PolicyReconciler:
         self._client, self._caches, self._settings, self._now = client, caches, settings, now
         self._connection, self._writer = connection, writer
         self._guard = IsolationGuard(client, caches, settings)
+        self._statistics = StatisticsStore(SecretStore(client, settings.namespace))
 
     def cases(self) -> dict[str, int]:
         policies = self._caches.policies.values()
@@ -395,6 +414,12 @@ class PolicyReconciler:
             if found := shared_of(dataset, result, spec.privacy.min_cases):
                 shared[dataset.name] = found
         return within_terms(spec, shared, self._now())
+
+    def renewals(self) -> dict[str, str]:
+        """Return the code of the hospital's request for each dataset whose statistics were renewed by one."""
+        results = (each for policy in self._caches.policies.values() for each in last_results(policy).values())
+        records = {each.name: each.last_statistics for each in results}
+        return {name: last.renewed_with for name, last in records.items() if last and last.renewed_with}
 
     async def reconcile(self, name: str) -> float | None:
         """Reconcile a policy; return the seconds after which to do so again."""
@@ -425,6 +450,7 @@ class PolicyReconciler:
                     datasets_condition(offered, spec.datasets),
                 ]
                 findings.append(opt_outs_condition(offered))
+        await self._statistics.store(results)  # before the status, from which they leave
         findings += [self._guard.condition(), self._connection()]
         status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now())
         about = {"namespace": self._settings.namespace, "name": name, "uid": policy.uid}
@@ -434,7 +460,7 @@ class PolicyReconciler:
     async def _inspect(
         self, policy: PolicyView, spec: SitePolicySpec
     ) -> tuple[tuple[InspectedDataset, ...], float | None]:
-        seen = self._observe(policy, spec)
+        seen = self._observe(policy, spec, await self._statistics.load())
         decision = decide(seen)
         for job in decision.delete:
             await self._client.delete(kinds.JOB, job.namespace, job.name, job.uid)
@@ -494,7 +520,9 @@ class PolicyReconciler:
         changes = {"metadata": {"annotations": {naming.FAILED_AT: show_time(self._now())}}}
         self._caches.record_claims.put(await self._client.patch(kinds.CLAIM, self._settings.namespace, claim, changes))
 
-    def _observe(self, policy: PolicyView, spec: SitePolicySpec) -> ObservedDatasets:
+    def _observe(
+        self, policy: PolicyView, spec: SitePolicySpec, stored: Mapping[str, LastStatistics]
+    ) -> ObservedDatasets:
         caches = self._caches
         jobs = caches.inspections.values()
         refusals = {job.uid: caches.refusals.of((job.namespace, job.name)) for job in jobs}
@@ -521,4 +549,6 @@ class PolicyReconciler:
             now=self._now(),
             min_cases=spec.privacy.min_cases,
             is_isolated=self._guard.objection(INSPECTION) is None,
+            stored=stored,
+            renewal=policy.renewal,
         )

@@ -5,6 +5,7 @@ The SitePolicy's status and the heartbeat both use `shared_of`, so they show the
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Mapping
 from datetime import datetime
@@ -14,43 +15,91 @@ from fedward_operator.api.site import PublishedDataset
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 from fedward_protocol.datasets.small_groups import is_small_group
 
-FEWEST_CHANGES_AFTER_DEPARTURE = 5
-"""Once a patient has left, shared statistics are renewed only after this many patients were added or removed.
+FEWEST_CHANGES = 5
+"""Shared statistics are renewed once the number of patients differs by this many, or by `minCases` if that is more."""
 
-This holds even without `minCases`.
-"""
+
+def volume_digest(dataset: Dataset) -> str:
+    """Return what identifies a dataset's volume."""
+    return _digest(dataset.volume.model_dump(mode="json", exclude_defaults=True))
+
+
+def last_statistics(
+    dataset: Dataset, before: InspectedDataset | None, stored: Mapping[str, LastStatistics], basis: str, min_cases: int
+) -> LastStatistics | None:
+    """Return the statistics that the hub last received of a dataset, under its name or else of its volume.
+
+    `before` is the dataset's entry in the policy's status, and `stored` has what outlasts that status.
+    """
+    volume = volume_digest(dataset)
+    of_volume = next((each for each in stored.values() if each.volume == volume), None)
+    last = (before.last_statistics if before else None) or stored.get(dataset.name) or of_volume
+    if last is None:
+        return None
+    if last.min_cases is None:  # Release 0.8 stored neither of these.
+        warnings = before.shared.warnings if before and before.shared else None
+        last = last.model_copy(update={"warnings": warnings, "min_cases": min_cases if last.basis == basis else 0})
+    return last.model_copy(update={"volume": volume})
 
 
 def hold_statistics(
-    result: InspectedDataset, last: LastStatistics | None, basis: str, min_cases: int
+    result: InspectedDataset,
+    last: LastStatistics | None,
+    basis: str,
+    min_cases: int,
+    volume: str | None = None,
+    renewal: str = "",
 ) -> InspectedDataset:
-    """Return `result` with the previously shared statistics if only a few patients were added or removed since.
+    """Return `result` with the previously shared statistics, unless the number of patients has changed enough.
 
-    The difference between the old and the new statistics would reveal the classes of those patients.
+    The difference between the old and the new statistics would reveal the classes of a few patients.
 
     Args:
         result: the result of the latest inspection.
-        last: the statistics that were shared before it.
+        last: the statistics that were shared before it, under whatever settings.
         basis: identifies the dataset's settings. Asking for another inspection does not change it.
         min_cases: the dataset's `minCases`.
+        volume: identifies the dataset's volume.
+        renewal: the policy's annotation `fedward.io/renew-statistics`.
     """
-    last = last if last is not None and last.basis == basis else None
     statistics = result.shared.statistics if result.shared else None
     if statistics is None or result.last_statistics is not None:
         return result.model_copy(update={"last_statistics": last})
-    patients = result.patients or statistics.patients
-    opted_out = (result.opt_outs.patients if result.opt_outs else None) or 0
-    if last is not None:
-        left = max(0, opted_out - last.opted_out, last.patients - patients)
-        added = patients - last.patients + left
-        if is_small_group(left + added, max(min_cases, FEWEST_CHANGES_AFTER_DEPARTURE if left else 0)):
-            shared = SharedDataset(name=result.name, statistics=unpack_statistics(last.packed))
-            return result.model_copy(
-                update={"shared": shared, "last_statistics": last.model_copy(update={"held": True})}
-            )
-    packed = pack_statistics(statistics)
-    renewed = LastStatistics(basis=basis, packed=packed, patients=patients, opted_out=opted_out, held=False)
-    return result.model_copy(update={"last_statistics": renewed})
+    new = LastStatistics(
+        basis=basis,
+        packed=pack_statistics(statistics),
+        patients=result.patients or statistics.patients,
+        opted_out=(result.opt_outs.patients if result.opt_outs else None) or 0,
+        held=False,
+        warnings=_shareable_warnings(result, statistics.cases, min_cases),
+        min_cases=min_cases,
+        volume=volume,
+    )
+    if last is None or abs(new.patients - last.patients) >= max(min_cases, FEWEST_CHANGES):
+        return result.model_copy(update={"last_statistics": new})
+    earlier = unpack_statistics(last.packed)
+    is_known = earlier == statistics and (new.warnings or {}).items() <= (last.warnings or {}).items()
+    # The code stands for this one change, so an annotation that stays or comes back releases no later one.
+    code = _digest([last.packed, new.packed, new.warnings])
+    if is_known or renewal == code:
+        new = new.model_copy(update={"renewed_with": last.renewed_with if is_known else code})
+        return result.model_copy(update={"last_statistics": new})
+    # The earlier statistics may describe groups that a raised minCases forbids.
+    is_allowed = last.min_cases is None or max(last.min_cases, 1) >= min_cases
+    shared = SharedDataset(name=result.name, statistics=earlier if is_allowed else None)
+    held = last.model_copy(update={"held": True, "renew_with": code})
+    return result.model_copy(update={"shared": shared, "last_statistics": held})
+
+
+def _digest(content: object) -> str:
+    return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def _shareable_warnings(result: InspectedDataset, cases: int, min_cases: int) -> dict[str, int] | None:
+    counts = {problem.value: count for problem, count in (result.problems or {}).items()} | (result.warnings or {})
+    counts = {code: count for code, count in counts.items() if code not in (result.small_groups or ())}
+    kept = {code: count for code, count in counts.items() if not is_small_group(count, min_cases, others=cases - count)}
+    return kept or None
 
 
 def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:
@@ -70,16 +119,11 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
         return SharedDataset(name=dataset.name, cases=result.cases)
     if result.last_statistics and result.last_statistics.held:
         # Today's warnings, such as the number of empty label maps, would show the difference too.
-        return SharedDataset(name=dataset.name, cases=statistics.cases, statistics=statistics)
-    counts = {problem.value: count for problem, count in (result.problems or {}).items()} | (result.warnings or {})
-    counts = {code: count for code, count in counts.items() if code not in (result.small_groups or ())}
-    warnings = {
-        code: count
-        for code, count in counts.items()
-        if not is_small_group(count, min_cases, others=statistics.cases - count)
-    }
+        warnings = result.last_statistics.warnings
+    else:
+        warnings = _shareable_warnings(result, statistics.cases, min_cases)
     # Only the usable cases: the difference from all cases could be a count below minCases.
-    return SharedDataset(name=dataset.name, cases=statistics.cases, warnings=warnings or None, statistics=statistics)
+    return SharedDataset(name=dataset.name, cases=statistics.cases, warnings=warnings, statistics=statistics)
 
 
 def within_terms(
@@ -92,10 +136,14 @@ def within_terms(
 
 def published(policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset]) -> str:
     """Return the statistics and warnings of the data sets with `share: statistics`, as JSON for the heartbeat."""
+    if policy is None:
+        return "{}"
     document = {}
-    for dataset in policy.datasets if policy else ():
+    for dataset in policy.datasets:
         if dataset.share == "statistics":
             found = shared[dataset.name]
             packed = pack_statistics(found.statistics) if found.statistics else ""
-            document[dataset.name] = PublishedDataset(statistics=packed, warnings=found.warnings or {}).model_dump()
+            min_cases = dataset.min_cases(policy.privacy.min_cases)
+            entry = PublishedDataset(statistics=packed, warnings=found.warnings or {}, min_cases=min_cases)
+            document[dataset.name] = entry.model_dump(by_alias=True)
     return json.dumps(document, separators=(",", ":"), sort_keys=True)

@@ -63,6 +63,7 @@ class PolicyView:
     """The cached fields of a SitePolicy.
 
     `inspect` is its annotation `fedward.io/inspect`, which is changed to request new inspections of its datasets.
+    `renewal` is its annotation `fedward.io/renew-statistics`. That needs an inspection too, so `inspect` ends with it.
     """
 
     name: str
@@ -71,6 +72,7 @@ class PolicyView:
     spec: SitePolicySpecDict
     status: SitePolicyStatusDict
     inspect: str = ""
+    renewal: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,13 +137,16 @@ def view_site_job(item: SiteJobDict) -> SiteJobView:
 
 def view_policy(item: SitePolicyDict) -> PolicyView:
     metadata = item["metadata"]
+    annotations = metadata.get("annotations") or {}
+    renewal = annotations.get(naming.RENEW_STATISTICS, "")
     return PolicyView(
         metadata["name"],
         metadata["uid"],
         metadata.get("generation", 0),
         item["spec"],
         item.get("status") or {},
-        (metadata.get("annotations") or {}).get(naming.INSPECT, ""),
+        annotations.get(naming.INSPECT, "") + renewal,
+        renewal,
     )
 
 

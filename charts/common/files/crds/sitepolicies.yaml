@@ -1405,7 +1405,28 @@ spec:
                           maximum: 10000000
                         held:
                           type: boolean
-                          description: Whether they are still shared, because too few patients have come or left since
+                          description: Whether newer ones stay here, because too few patients have come or left since
+                        warnings:
+                          type: object
+                          description: The counts of warnings that were shared with them
+                          maxProperties: 64
+                          x-kubernetes-preserve-unknown-fields: true
+                        minCases:
+                          type: integer
+                          description: The minCases under which they were computed
+                          minimum: 0
+                        volume:
+                          type: string
+                          description: Digest of the volume, which outlasts a renaming
+                          maxLength: 32
+                        renewWith:
+                          type: string
+                          description: The value of fedward.io/renew-statistics that sends the newer ones
+                          maxLength: 32
+                        renewedWith:
+                          type: string
+                          description: The value that has sent these, if any
+                          maxLength: 32
                     inspectedAt:
                       type: string
                       description: Time of the last inspection

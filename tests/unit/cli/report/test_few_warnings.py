@@ -1,6 +1,7 @@
 """A check, a run and a comparison warn of each cause once, and show facts about classes in a table."""
 
 import json
+from dataclasses import replace
 
 import pytest
 from tests.unit.cli import runs
@@ -114,6 +115,15 @@ def test_making_up_a_test_keeps_the_warnings_about_the_data_that_have_trained_th
 def test_a_warning_says_when_few_rounds_change_a_classifiers_method(tmp_path, rounds, effort, warns):
     job = classifier(tmp_path, f"rounds.count={rounds}", f"model.auto.effort={effort}")
     assert any("is fine-tuned" in each for each in job.cautions()) == warns
+
+
+def test_withheld_scores_are_predicted_only_before_the_run(tmp_path):
+    job = classifier(tmp_path)
+    north = job.policies["north"]
+    strict = north.spec.model_copy(update={"privacy": north.spec.privacy.model_copy(update={"min_cases": 3})})
+    job = replace(job, policies=job.policies | {"north": north.model_copy(update={"spec": strict})})
+    (warning,) = set(job.cautions()) - set(job.cautions(has_run=True))
+    assert warning.startswith("north will probably withhold the validation scores")
 
 
 def trained(folder, *names):

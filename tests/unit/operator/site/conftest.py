@@ -34,6 +34,10 @@ class Api:
         self.refused, self.writes = refused, []
         self.network_policies = []
 
+    async def find(self, kind, namespace, name):
+        applied = (each for verb, written, each in reversed(self.writes) if (verb, written) == ("apply", kind.name))
+        return next((each for each in applied if each["metadata"]["name"] == name), None)
+
     async def pages(self, kind, namespace, selector):
         yield self.network_policies, "1"
 

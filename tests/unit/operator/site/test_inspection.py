@@ -275,4 +275,4 @@ def test_a_refused_inspection_keeps_the_statistics_that_the_next_ones_are_compar
 
     result = refused_result(BRATS, "exceeded quota", seen([before]))
 
-    assert (result.cases, result.last_statistics) == (None, last)
+    assert (result.cases, result.last_statistics.packed, result.last_statistics.patients) == (None, "e30=", 9)

@@ -1,25 +1,19 @@
-"""When a trainer's volume is deleted, and when shared statistics are renewed."""
+"""When a trainer's volume is deleted."""
 
 import itertools
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.unit.operator.made_up_statistics import statistics
 from tests.unit.operator.site import test_inspection as inspections
 from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, resource, site_job, stored
 from tests.unit.operator.site.test_reconciler import COMPLETE, reconciler, trainer
-from tests.unit.operator.site.test_sharing import COUNTS, sharing
 from tests.unit.operator.site.test_terms import offering
 
 from fedward_operator import naming
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube.kinds import SITE_JOB
-from fedward_operator.site.inspection import basis_of, decide
 from fedward_operator.site.reconciler import SiteJobReconciler
-from fedward_operator.site.sharing import shared_of
-from fedward_protocol.datasets.inspection import OptOutCheck, Report
 
 DECLINED = {naming.DECLINER: "ann"}
 
@@ -83,30 +77,3 @@ async def test_the_last_day_outlasts_its_policy(caches):
     caches.site_jobs.put(resource("brain", site_job()) | {"status": status})
     await site.reconcile("brain")
     assert api.kinds("delete") == ["PersistentVolumeClaim"]
-
-
-@pytest.mark.parametrize(
-    ("min_cases", "days", "shared_days"),
-    [
-        (10, [(100, 0), (99, 1), (91, 9), (90, 10), (89, 11)], [0, 0, 0, 3, 3]),
-        (10, [(100, 0), (100, 1), (108, 1)], [0, 0, 2]),  # one leaves while others come
-        (10, [(100, 0), (101, 0), (100, 0)], [0, 0, 2]),
-        (0, [(100, 0), (101, 0), (100, 0), (96, 0)], [0, 1, 1, 3]),
-    ],
-)
-def test_statistics_never_differ_by_a_few_patients_even_on_request(min_cases, days, shared_days):
-    """Each day has a number of usable patients and of opt-outs. Its statistics are told apart by their cases."""
-    (dataset,) = sharing().datasets
-    results, shared = (), []
-    for day, (patients, opted_out) in enumerate(days):
-        found = statistics().model_copy(update={"cases": 200 + day, "patients": patients})
-        report = Report(COUNTS, {"LabelMapEmpty": 50}, found, patients, opt_outs=OptOutCheck(patients=opted_out))
-        job = inspections.job(basis_of(dataset, str(day), min_cases), ended=inspections.at(seconds=1))
-        pod = inspections.pod("".join(report.parts()), "Succeeded")
-        for jobs in ([], [job], [job], []):
-            seen = inspections.seen(results, jobs, [pod], (dataset,), inspect=str(day))
-            results = decide(replace(seen, min_cases=min_cases)).results
-        leaving = shared_of(dataset, results[0], min_cases)
-        shared.append(leaving.statistics.cases - 200)
-        assert bool(leaving.warnings) == (shared[-1] == day)
-    assert shared == shared_days

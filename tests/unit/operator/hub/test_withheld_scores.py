@@ -1,0 +1,79 @@
+"""A plan says which sites will probably keep their scores, before anybody approves it."""
+
+import json
+
+import pytest
+from tests.unit.autoconfig import factories
+from tests.unit.autoconfig.classification.test_classification import plan_for
+from tests.unit.autoconfig.test_unequal_sites import hospital
+from tests.unit.operator.hub.test_reconciler import SITES, Hub, join, settle, spec
+from tests.unit.operator.made_up_statistics import statistics
+from tests.unit.operator.site.test_sharing import sharing
+
+from fedward_operator.api.policy import SharedDataset
+from fedward_operator.conditions import find
+from fedward_operator.hub.withheld_scores import withheld_scores
+from fedward_operator.site.sharing import published
+from fedward_protocol.datasets.comparison import compare_sites
+from fedward_protocol.datasets.statistics import LabelStatistics
+
+LARGE = hospital(900, benign=500, malignant=400)
+SMALL = hospital(100, benign=70, malignant=30)
+
+
+def warned(plan, site, min_cases=10):
+    """Return what the plan's first site is expected to withhold."""
+    name = plan.sites[0]
+    warnings = withheld_scores(plan, {name: site}, {name: min_cases})
+    return [each.removeprefix(f"{name} will probably withhold the ").partition(",")[0] for each in warnings]
+
+
+@pytest.mark.parametrize(
+    ("site", "min_cases", "data", "expected"),
+    [
+        (SMALL, 10, {}, ["validation scores"]),
+        (SMALL, 5, {"testFraction": 0.1}, ["test scores"]),
+        (SMALL, 10, {"validationFraction": 0.4}, []),
+        (SMALL, 0, {}, []),
+        (LARGE, 10, {}, []),
+        pytest.param(LARGE.model_copy(update={"patients": 90}), 10, {}, ["validation scores"], id="ten scans each"),
+        pytest.param(hospital(100, benign=None), 10, {}, ["validation scores"], id="a withheld class"),
+        pytest.param(hospital(100, benign=100), 10, {}, [], id="an absent class"),
+    ],
+)
+def test_a_classifier_needs_enough_held_out_patients_of_each_class(site, min_cases, data, expected):
+    assert warned(plan_for(site, LARGE, data=data), site, min_cases) == expected
+
+
+def test_noisy_scores_and_an_external_site_need_fewer_patients():
+    assert not warned(plan_for(SMALL, LARGE, evaluation={"noise": {"epsilon": 3}}), SMALL)
+    first, _ = factories.named([SMALL, LARGE])
+    external = plan_for(SMALL, LARGE, evaluation={"externalSites": [first]})
+    assert [warned(external, SMALL, least) for least in (30, 31)] == [[], ["test scores"]]
+
+
+@pytest.mark.parametrize(
+    ("tumour", "is_rare"),
+    [({"cases": 20}, True), ({"cases": 60}, False), ({}, True), ({"kept_dice": (1, 1, 1, 1)}, False)],
+)
+def test_a_rare_region_is_named(tumour, is_rare):
+    labels = [LabelStatistics(name="liver", value=1, cases=100), LabelStatistics(name="tumour", value=2, **tumour)]
+    site = factories.site(cases=100, labels=labels)
+    assert warned(factories.plan_for(site), site) == ["validation scores of tumour"] * is_rare
+
+
+async def test_a_jobs_status_names_the_site_whose_policy_will_withhold_scores():
+    hub = Hub()
+    shared = {"brats": SharedDataset(name="brats", statistics=statistics())}
+    for site in SITES:
+        join(hub, site, json.loads(published(sharing(min_cases=30 if site == "east" else 0), shared)))
+    await settle(hub, spec())
+    message = find(hub.api.status["conditions"], "SettingsChecked")["message"]
+    assert [site for site in SITES if site in message] == ["east"]
+
+
+def test_a_class_that_a_site_may_withhold_is_not_called_absent():
+    north, south = hospital(43, benign=None, malignant=20), hospital(40, benign=20, normal=20)
+    (difference,) = compare_sites({"north": north, "south": south})
+    assert "malignant and normal" in difference.remedy
+    assert "malignant and normal" not in difference.message
