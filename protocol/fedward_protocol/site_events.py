@@ -29,6 +29,8 @@ EventName = Literal[
     "declined",
     "withdrawn",
     "decline_lifted",
+    "study_approved",
+    "study_ended",
     "rejected",
     "statistics",
     "erased",

@@ -10,6 +10,7 @@ from hack.kube.waiting import wait_until
 from tests.cluster.test_site_policy import APPROVER
 
 from fedward_node.gateway.audit_log.audit import read_records
+from fedward_operator.naming import APPROVED_STUDY
 
 pytestmark = pytest.mark.cluster
 
@@ -101,3 +102,64 @@ def test_own_code_needs_a_new_approval_once_another_network_policy_is_accepted(f
     federation.wait_for_site(reason="ApprovalPending")
     federation.approve("brain", north)
     federation.wait_for_site(state="Training")
+
+
+def test_one_approval_covers_a_study_until_the_hospital_ends_it(federation, start_gateway, tmp_path):
+    terms = {"approval": "manual", "until": "2999-12-31"}
+    north = federation.invite("north", POLICY | {"datasets": [POLICY["datasets"][0] | terms]})
+    hospital = federation.hospital
+    (port,) = free_ports(1)
+    federation.start_hub()
+    federation.start_site(north, more=[f"--audit-log=127.0.0.1:{port}"])
+    study = {"study": STUDY, "privacy": {"filters": [{"name": "normClip", "maxNorm": 1}]}, "resources": {}}
+    federation.submit("first", [north], **study)
+    federation.submit("longer", [north], **study, rounds={"count": 9})
+    for name in ("first", "longer"):
+        federation.wait_for_site(name, reason="ApprovalPending")
+    start_gateway(north, tmp_path, port)
+    grant(hospital, APPROVER, "ann", north, 1)
+    can_i = ("auth", "can-i", "patch", "sitejobs.fedward.io", "-n", north, "--as=ann")
+    wait_until("ann may decide", lambda: run_kubectl(hospital, *can_i).stdout == "yes\n")
+    ann = hospital.kubeconfig("ann")
+
+    def as_ann(*arguments):
+        done = fedward(hospital, "--kubeconfig", ann, *arguments, "-n", north)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def with_trainers():
+        return {name.partition("-")[0] for name in jobs(hospital, north)}
+
+    assert "Until 2999-12-31" in as_ann("approve", "first", "--study", "--yes")
+    federation.submit("reseeded", [north], **study, seed=1, data={"dataset": "brats", "splitSeed": 0})
+    federation.submit("weaker", [north], **study | {"privacy": {}})
+    assert federation.wait_for_site("weaker", reason="ApprovalPending")["message"].endswith(" in privacy.filters")
+    wait_until("three trainers", with_trainers, is_it=lambda found: found == {"first", "longer", "reseeded"})
+    first = f"{federation.namespace}/first"
+    assert f"{first} is approved until 2999-12-31" in as_ann("approve")
+
+    metadata = federation.site_job("first", north)["metadata"]
+    prolonged = metadata["annotations"][APPROVED_STUDY].replace("/2999", "/3000")
+    in_anns_name = ("annotate", "sjob", metadata["name"], "-n", north, "--overwrite", f"{APPROVED_STUDY}={prolonged}")
+    assert "the user who approves the study" in run_kubectl(hospital, *in_anns_name).stderr
+
+    as_ann("decline", "longer", "--study", "--reason=the vote has expired")
+    wait_until("no trainer", with_trainers, is_it=lambda found: not found)
+    federation.submit("late", [north], **study)
+    for name in ("reseeded", "late"):
+        federation.wait_for_site(name, reason="ApprovalPending")
+
+    def decisions():
+        found = {}
+        for each in read_records(tmp_path / "audit"):
+            if "by" in (facts := each["facts"]):
+                record = (each["event"], facts["by"], facts.get("covered_by"))
+                found.setdefault(facts["job"].partition("/")[2], []).append(record)
+        return found
+
+    expected = {
+        "first": [(event, "ann", None) for event in ("study_approved", "approved", "study_ended", "withdrawn")],
+        "longer": [("approved", "ann", first), ("withdrawn", "ann", None)],
+        "reseeded": [("approved", "ann", first), ("withdrawn", None, None)],
+    }
+    wait_until("each job's decisions are recorded", decisions, is_it=lambda found: found == expected)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -20,6 +20,7 @@ from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 from fedward_operator.naming import (
     APPROVED,
+    APPROVED_STUDY,
     APPROVER,
     DECLINE_REASON,
     DECLINER,
@@ -88,14 +89,19 @@ def find_site_job(name: str, namespace: str | None, run: Kubectl = kubectl) -> M
     """
     if "/" not in name and (found := find(run, SITE_JOBS, name, namespace)):
         return found
-    every: list[Manifest] = json.loads(run(["get", SITE_JOBS, "-o", "json", *within(namespace)]))["items"]
-    named = {"{namespace}/{name}".format(**each["spec"]["job"]): each for each in every}
+    named = {"{namespace}/{name}".format(**each["spec"]["job"]): each for each in read_site_jobs(namespace, run)}
     matching = [job for job in named if name in (job, job.partition("/")[2])]
     if not matching:
         raise ClusterError(f"there is no SiteJob {name}; fedward approve lists what waits")
     if len(matching) > 1:
         raise ClusterError(f"several jobs are called {name}; name one of {', '.join(sorted(matching))}")
     return named[matching[0]]
+
+
+def read_site_jobs(namespace: str | None, run: Kubectl = kubectl) -> list[Manifest]:
+    """Return all SiteJobs as they are stored. `listed` would alter their plans."""
+    found: list[Manifest] = json.loads(run(["get", SITE_JOBS, "-o", "json", *within(namespace)]))["items"]
+    return found
 
 
 def read_spec(found: Manifest) -> SiteJobSpec:
@@ -106,14 +112,15 @@ def read_spec(found: Manifest) -> SiteJobSpec:
         raise ClusterError(f"{found['metadata']['name']} is from a version that this command cannot read") from error
 
 
-def approve_job(request: Request, run: Kubectl = kubectl) -> None:
+def approve_job(request: Request, run: Kubectl = kubectl, study: str | None = None) -> None:
     """Approve a SiteJob, even one that was declined before.
 
     The approval names the digest that the user was shown. If the SiteJob has changed since, the site's operator
-    requires a new approval.
+    requires a new approval. `study` is the annotation that extends the approval to the job's study.
     """
     approval = (f"{APPROVED}={request.details['digest']}", f"{APPROVER}={user_name(run)}")
-    _annotate(request.found, (*approval, f"{DECLINER}-", f"{DECLINE_REASON}-"), run)
+    scope = f"{APPROVED_STUDY}={study}" if study else f"{APPROVED_STUDY}-"
+    _annotate(request.found, (*approval, scope, f"{DECLINER}-", f"{DECLINE_REASON}-"), run)
 
 
 def decline_job(request: Request, reason: str, run: Kubectl = kubectl) -> None:
@@ -126,7 +133,7 @@ def decline_job(request: Request, reason: str, run: Kubectl = kubectl) -> None:
     if (request.found["metadata"].get("labels") or {}).get(LABEL_SIDE) == "hub":
         raise ClusterError(f"{namespace} is at the hub; only the hospital can decline, in its own namespace")
     refusal = (f"{DECLINER}={user_name(run)}", f"{DECLINE_REASON}={reason}")
-    _annotate(request.found, (*refusal, f"{APPROVED}-", f"{APPROVER}-"), run)
+    _annotate(request.found, (*refusal, f"{APPROVED}-", f"{APPROVER}-", f"{APPROVED_STUDY}-"), run)
 
 
 def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
@@ -136,17 +143,24 @@ def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
         ClusterError: The operator has not acted in time. An operator of version 0.2 ignores refusals.
     """
     namespace = request.found["metadata"]["namespace"]
-    gives_up_at = time.monotonic() + _OPERATOR_ACTS_S
-    while time.monotonic() < gives_up_at:
+
+    def is_declined() -> bool:
         found = find(run, SITE_JOBS, request.name, namespace)
         admitted = conditions.find(conditions_of(found or {}), "Admitted") or {}
-        if found is None or admitted.get("reason") == reasons.DECLINED:
+        return found is None or admitted.get("reason") == reasons.DECLINED
+
+    problem = "the refusal is stored, but the site's operator has not acted on it, so the job may still run"
+    wait_for_operator(is_declined, problem, namespace)
+
+
+def wait_for_operator(has_acted: Callable[[], bool], problem: str, namespace: str) -> None:
+    """Wait until the site's operator has acted on a decision, or raise a ClusterError that states the `problem`."""
+    gives_up_at = time.monotonic() + _OPERATOR_ACTS_S
+    while time.monotonic() < gives_up_at:
+        if has_acted():
             return
         time.sleep(0.5)
-    raise ClusterError(
-        f"the refusal is stored, but the site's operator has not acted on it, so the job may still run; check that "
-        f"the operator runs and is of this release: fedward doctor -n {namespace}"
-    )
+    raise ClusterError(f"{problem}; check that the operator runs and is of this release: fedward doctor -n {namespace}")
 
 
 def user_name(run: Kubectl) -> str:

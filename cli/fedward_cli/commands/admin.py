@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any
@@ -49,6 +50,7 @@ def review(
     namespace: SiteNamespace = None,
     html: Annotated[Path | None, typer.Option(metavar="FILE", help="Also write a page to print and sign.")] = None,
     code: Annotated[Path | None, typer.Option(metavar="DIR", help="Write the researcher's code here.")] = None,
+    study: Annotated[bool, typer.Option("--study", help="Say also what approving its whole study covers.")] = False,
 ) -> None:
     """Say in plain language what a job would do at a hospital: who asks, which patients it uses, and what leaves."""
     from fedward_cli.study import pages, subject
@@ -56,7 +58,7 @@ def review(
 
     is_file = Path(name).suffix in (".yaml", ".yml", ".json")
     subjects = subject.of_file(Path(name)) if is_file else [subject.at_hospital(name, namespace)]
-    reviews = [review(each) for each in subjects]
+    reviews = [review(subject.as_study(each) if study else each) for each in subjects]
     typer.echo("\n\n".join(map(pages.as_text, reviews)))
     if html:
         html.write_text(pages.as_html(reviews), encoding="utf-8")
@@ -70,23 +72,43 @@ def decline(
     name: Annotated[str, typer.Argument(metavar="JOB", help="A job at this hospital.")],
     namespace: SiteNamespace = None,
     reason: Annotated[str, typer.Option(help="Why. The researcher sees this, but not your name.")] = "",
+    study: Annotated[
+        bool, typer.Option("--study", help="Also end its study's approval, by declining the job that was approved.")
+    ] = False,
 ) -> None:
     """Refuse a job at a hospital, or withdraw its approval, stop its trainer and delete that trainer's volume.
 
     "fedward approve" admits the job again, but does not bring back the volume or its local layers.
     """
-    from fedward_cli.cluster import approvals
+    from fedward_cli.cluster import approvals, studies
     from fedward_cli.cluster.trainer_states import after_decline
     from fedward_operator.site.views import LONGEST_REASON
 
     if len(reason) > LONGEST_REASON:
         raise InputError(f"--reason: has {len(reason)} characters; shorten it to {LONGEST_REASON}")
     request = approvals.job_request(name, namespace)
-    approvals.decline_job(request, reason)
-    approvals.wait_until_declined(request)
-    done = "Withdrew the approval of" if request.is_approved else "Declined"
-    typer.echo(f"{done} {request.details['job']}. It does not run here; what has left already cannot be recalled.")
-    typer.echo(after_decline(request.found))
+    covering = studies.covering_jobs(request.found)
+    if study and not covering:
+        raise InputError(
+            f"--study: no approved study covers {name}, so nothing was changed; fedward approve lists them"
+        )
+    others = [approvals.job_request(each, namespace) for each in covering if each != request.name]
+    declined = [request, *others] if study else [request]
+    for each in declined:
+        approvals.decline_job(each, reason)
+    for each in declined:
+        approvals.wait_until_declined(each)
+        done = "Withdrew the approval of" if each.is_approved else "Declined"
+        typer.echo(f"{done} {each.details['job']}. It does not run here; what has left already cannot be recalled.")
+        typer.echo(after_decline(each.found))
+        if each.name in covering:
+            studies.wait_until_ended(each)
+            typer.echo("Ended its study's approval. Jobs that relied on it wait again, and keep their working copies.")
+    if others and not study:
+        typer.echo("Its study is still approved, so the same job would start under a new name. --study ends that.")
+    if covering:
+        for remaining in studies.approved_studies(namespace):
+            typer.echo(studies.describe(remaining))
 
 
 def approve(
@@ -95,21 +117,34 @@ def approve(
     namespace: SiteNamespace = None,
     yes: Yes = False,
     output: Output = Format.TEXT,
+    study: Annotated[
+        bool,
+        typer.Option(
+            "--study", help="Also approve all built-in jobs with its purpose, patients, split, sites and protection."
+        ),
+    ] = False,
 ) -> None:
     """Approve a job at a hospital whose SitePolicy has approval: manual.
 
     At the hub, "fedward approve site NAME" admits a site that was invited with --approval manual.
     """
-    from fedward_cli.cluster import approvals
+    from fedward_cli.cluster import approvals, studies
     from fedward_cli.deprecated.cluster_documents import of_request
 
     is_site = name == "site"
     chosen = site if is_site else name
     if site and not is_site:
         raise InputError(f'"{name} {site}" cannot be approved: name one SiteJob, or write site NAME')
+    if study:
+        if is_site or chosen is None:
+            raise InputError("--study: needs the name of one of the study's jobs; fedward approve lists what waits")
+        _approve_study(chosen, namespace, yes, output)
+        return
     if chosen is None:
         waiting = approvals.pending_sites() if is_site else approvals.pending_jobs(namespace)
         text = "\n".join(map(str, waiting)) or "Nothing waits for an approval."
+        if not is_site:
+            text = "\n".join([text, *map(studies.describe, studies.approved_studies(namespace))])
         _print(output, text, {"waiting": [of_request(each) for each in waiting]})
         return
     request = approvals.site_request(chosen) if is_site else approvals.job_request(chosen, namespace)
@@ -208,6 +243,24 @@ def doctor(
             raise typer.Exit(FAILED)
     if not diagnosis.is_healthy:
         raise typer.Exit(FAILED)
+
+
+def _approve_study(name: str, namespace: str | None, yes: bool, output: Format) -> None:
+    from fedward_cli.cluster import approvals, studies
+    from fedward_cli.deprecated.cluster_documents import of_request
+    from fedward_cli.study import pages, subject
+    from fedward_cli.study.review import review
+
+    request = approvals.job_request(name, namespace)
+    reviewed = subject.as_study(subject.of_site_job(request.found))
+    digest, last_day = reviewed.study_digest, reviewed.study_until
+    assert digest is not None
+    assert last_day is not None
+    request = replace(request, details=request.details | {"study": digest, "until": last_day})
+    typer.echo(f"{pages.as_text(review(reviewed), is_short=True)}\n\n{request}", err=output is not Format.TEXT)
+    confirm("Approve the whole study?", yes, output)
+    studies.approve_study(request, digest, last_day)
+    _print(output, f"Approved the study until {last_day}.", of_request(request) | {"approved": True})
 
 
 def _short_review(site_job: dict[str, Any]) -> str:

@@ -142,7 +142,7 @@ class Summary:
                 job.history.append((time, "The first result left."))
             job.has_sent = True
             self._count(time, event, facts, job.protection)
-        elif text := _sentence(event, facts):
+        elif text := _decision(event, facts) or _sentence(event, facts):
             job.history.append((time, text))
 
     def _count(self, time: str, event: str, facts: Facts, protection: Protection) -> None:
@@ -256,10 +256,16 @@ def _uid(facts: Facts) -> str:
     return str(facts.get("job_uid") or facts.get("job", ""))
 
 
-def _sentence(event: str, facts: Facts) -> str | None:
+def _decision(event: str, facts: Facts) -> str | None:
     who = f" by {facts['by']}" if facts.get("by") else ""
     why = f": {facts['reason']}" if facts.get("reason") else ""
     match event:
+        case "study_approved":
+            return f"The whole study was approved{who} until {facts['until']}."
+        case "study_ended":
+            return f"The study's approval was ended{who}{why}."
+        case "approved" if "covered_by" in facts:
+            return f"Covered by the study of {facts['covered_by']}, which was approved{who}."
         case "approved":
             return f"Approved{who}."
         case "declined":
@@ -268,6 +274,13 @@ def _sentence(event: str, facts: Facts) -> str | None:
             return f"The approval was withdrawn{who}{why}."
         case "decline_lifted":
             return "The refusal was removed."
+    return None
+
+
+def _sentence(event: str, facts: Facts) -> str | None:
+    who = f" by {facts['by']}" if facts.get("by") else ""
+    why = f": {facts['reason']}" if facts.get("reason") else ""
+    match event:
         case "rejected":
             return f"Rejected by the policy: {facts['message']}."
         case "cohort":

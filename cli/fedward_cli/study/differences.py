@@ -48,7 +48,7 @@ _HARMLESS = (
     "rounds.graceS",
     "rounds.patience",
     "seed",
-    *(f"study.{name}" for name in ("title", "purpose", "contact", "ethics")),
+    *(f"study.{name}" for name in ("title", "contact")),
     "transport*",
 )
 _SAFER_IF_LOWER = (

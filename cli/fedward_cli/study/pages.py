@@ -43,6 +43,8 @@ def first_sheet_as_text(review: Review) -> str:
     if review.has_statement:
         lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
     lines += ["", "What it means for your patients", *_rows(review.for_patients)]
+    if review.coverage:
+        lines += ["", "You approve the whole study", *_rows(review.coverage)]
     if review.open_points:
         lines += ["", "Before you sign", *_bullets(review.open_points)]
     return "\n".join([*lines, "", DISCLAIMER])
@@ -70,7 +72,10 @@ def as_text(review: Review, *, is_short: bool = False) -> str:
 
 
 def as_html(reviews: Sequence[Review]) -> str:
-    """Return a page without scripts or links. Printed, each review fills two sheets, and the code follows."""
+    """Return a page without scripts or links. Printed, each review fills two sheets, and the code follows.
+
+    For a whole study, the first sheet has a back with what is covered, and the signature.
+    """
     today = datetime.now(UTC).date()
     return render("review.html", reviews=reviews, today=today, plain=plain, visible=visible, disclaimer=DISCLAIMER)
 

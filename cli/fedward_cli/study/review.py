@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
-from fedward_cli.study import budgets, demands, first_sheet
+from fedward_cli.study import budgets, coverage, demands, first_sheet
 from fedward_cli.study.differences import JobChanges, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
@@ -42,6 +42,8 @@ class Review:
         for_patients: The first sheet's account of protection and retention.
         open_points: What to settle before signing.
         purpose: One sentence with what the job does.
+        coverage: The first sheet's rows on later jobs, if the whole study is to be approved.
+        study_digest: The digest of that study's terms.
     """
 
     job: str
@@ -60,6 +62,8 @@ class Review:
     for_patients: Sequence[Row] = ()
     open_points: Sequence[str] = ()
     purpose: str = ""
+    coverage: Sequence[Row] = ()
+    study_digest: str | None = None
 
     @property
     def has_statement(self) -> bool:
@@ -114,6 +118,8 @@ def review(subject: Subject) -> Review:
         for_patients=[("Data", _data(subject)), *first_sheet.for_patients(subject, account)],
         open_points=list(_open_points(subject, account, len(warnings))),
         purpose=_purpose(account),
+        coverage=coverage.rows(account, subject.study_until) if subject.study_until else (),
+        study_digest=subject.study_digest if subject.study_until else None,
     )
 
 
@@ -134,6 +140,8 @@ def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[
         yield "Your policy rejects this job, so it will not run."
     if account.may_bypass_gateway:
         yield "Ask your IT staff to close the network for this program, or to show that nothing can leave through it."
+    if subject.study_until:
+        yield from coverage.unlimited_noise(account)
     yield from _gaps_in_statement(subject.plan)
     yield from budgets.unlimited_sums(subject, account)
     if warnings:

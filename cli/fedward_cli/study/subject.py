@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import cast
 
 from pydantic import ValidationError
 
 from fedward_cli.cluster import gateway
-from fedward_cli.cluster.approvals import SITE_JOBS, find_site_job, read_spec
+from fedward_cli.cluster.approvals import find_site_job, read_site_jobs, read_spec
 from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, Kubectl, kubectl, listed, within
+from fedward_cli.cluster.studies import last_day_of
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile, load_job
@@ -29,6 +30,7 @@ from fedward_operator.api.typed_dicts import ConditionDict, SiteJobDict
 from fedward_operator.manifests import Manifest
 from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
+from fedward_operator.site.study_terms import study_digest
 from fedward_operator.site.terms import enforced_policy, find_refusal
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Plan, explain_unreadable
@@ -54,6 +56,9 @@ class Subject:
         job_losses: What jobs have spent and reserved of the patients' budget, if there is one and that is known.
         backoff_limit: How often a failed trainer is restarted.
         ledger_doubt: Why the gateway's ledger may show too little. `spent` is then None.
+        last_day: The last day on which jobs may use the data set.
+        study_digest: The digest of the terms of the job's study; None for a job file.
+        study_until: The last day of the approval, if the review is of the job's whole study.
     """
 
     plan: Plan
@@ -75,6 +80,9 @@ class Subject:
     pod_template: PodTemplate = field(default_factory=PodTemplate)
     backoff_limit: int | None = None
     ledger_doubt: str | None = None
+    last_day: str | None = None
+    study_digest: str | None = None
+    study_until: str | None = None
 
 
 def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
@@ -93,7 +101,8 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         raise ClusterError(f"{found['metadata']['name']}: its plan is not the one that its digest names; decline it")
     policy, inspected, isolated = _read_policy(namespace, spec.dataset, run)
     admitted = conditions.find(conditions_of(found), "Admitted") or {}
-    is_rejected = admitted.get("status") == "False" and find_refusal(view_site_job(cast(SiteJobDict, found))) is None
+    job = view_site_job(cast(SiteJobDict, found))
+    is_rejected = admitted.get("status") == "False" and find_refusal(job) is None
     spent, ledger_doubt = _read_spent(namespace, spec.dataset, policy)
     return Subject(
         plan=plan,
@@ -113,7 +122,26 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         pod_template=spec.pod_template,
         backoff_limit=spec.backoff_limit,
         job_losses=_read_job_losses(namespace, spec.dataset, policy) if spent else None,
+        last_day=last_day_of(found),
+        study_digest=study_digest(job),
+        study_until=(job.status.get("approvedStudy") or {}).get("until"),
     )
+
+
+def as_study(subject: Subject) -> Subject:
+    """Extend the review of a job to its whole study, whose approval ends with the data set's last day.
+
+    Raises:
+        InputError: The job cannot stand for a study.
+    """
+    dataset = f'the dataset "{subject.plan.data.dataset}"'
+    if subject.plan.model.runs_foreign_code(subject.image):
+        raise InputError("--study: the job has its own code or image, which needs an approval each time; leave it out")
+    if subject.policy and subject.policy.approval == "automatic":
+        raise InputError(f"--study: all jobs on {dataset} start without approval; set approval: manual in the policy")
+    if subject.last_day is None or subject.last_day < datetime.now(UTC).date().isoformat():
+        raise InputError(f"--study: a study needs a last day that lies ahead; set until for {dataset} in the policy")
+    return replace(subject, study_until=subject.last_day)
 
 
 def at_hospital(name: str, namespace: str | None) -> Subject:
@@ -166,6 +194,7 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
     spec = job.job.spec
     policy = job.policies[site].spec if site in job.policies else None
     objections = job.objections(plan, site) if policy else []
+    dataset = policy.dataset(plan.data.dataset) if policy else None
     state = "a draft that has not been submitted"
     return Subject(
         plan,
@@ -178,6 +207,7 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
         pod_template=spec.pod_template,
         backoff_limit=spec.backoff_limit,
         inspected=_counted(job, plan, site),
+        last_day=dataset.until if dataset else None,
     )
 
 
@@ -206,9 +236,13 @@ def _state(found: Manifest, spec: SiteJobSpec, admitted: ConditionDict) -> str:
     if find_refusal(job):
         return "declined before your site was restored"
     if job.approver and job.approved == approval_digest(spec):
-        return f"approved by {job.approver}"
+        study = job.status.get("approvedStudy")
+        return f"approved by {job.approver}" + (f", with its study until {study['until']}" if study else "")
+    if cover := job.status.get("coveredBy"):
+        return f"covered by the study of {cover['job']}, which {cover['user']} approved"
     if admitted.get("reason") == reasons.APPROVAL_PENDING:
-        return "waits for your approval"
+        _, separator, outside_study = admitted.get("message", "").partition("; ")
+        return f"waits for your approval{separator}{outside_study}"
     states = {"True": "admitted by your policy without an approval", "False": "rejected by your policy"}
     return states.get(admitted.get("status", ""), "not decided yet")
 
@@ -254,10 +288,9 @@ def _read_job_losses(namespace: str, dataset: str, policy: SitePolicySpec | None
 
 def _approved_before(found: Manifest, run: Kubectl) -> Iterator[SiteJobSpec]:
     """Yield the specs of the other approved SiteJobs in the namespace that use the same data set as `found`."""
-    # Not `listed`, which would alter the plans.
-    others = json.loads(run(["get", SITE_JOBS, "-o", "json", *within(found["metadata"]["namespace"])]))["items"]
-    for other in others:
-        is_approved = status_of_site_job(other).get("approval") is not None
+    for other in read_site_jobs(found["metadata"]["namespace"], run):
+        status = status_of_site_job(other)
+        is_approved = "approval" in status and "coveredBy" not in status  # nobody has reviewed a covered job
         is_other = other["metadata"]["uid"] != found["metadata"]["uid"]
         if is_approved and is_other and other["spec"]["dataset"] == found["spec"]["dataset"]:
             with suppress(ClusterError):

@@ -230,6 +230,8 @@ class SiteJobStatusDict(TypedDict, total=False):
     message: str
     approvalDigest: str
     approval: ApprovalDict
+    approvedStudy: StudyApprovalDict
+    coveredBy: StudyApprovalDict
     acceptedNetworkPolicies: list[str]
     offeredUntil: str
     startedAt: str
@@ -253,6 +255,15 @@ class RequeuedDict(TypedDict, total=False):
     reason: str
     time: str
     behind: str
+
+
+@final
+class StudyApprovalDict(TypedDict, total=False):
+    job: str
+    digest: str
+    user: str
+    time: str
+    until: str
 
 
 @final

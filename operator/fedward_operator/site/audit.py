@@ -49,6 +49,9 @@ _RESTATE_EVERY_S = 60.0
 The gateway records the policy only if it has changed.
 """
 _EVENTS = TypeAdapter(list[SiteEvent])
+_LISTS = ("events", "studies", "ends")
+_LIST_OF_EVENT = {"ended": "ends", "study_approved": "studies", "study_ended": "studies"}
+"""Newer kinds of events have their own lists in the backlog, since an earlier release discards a list that has one."""
 
 _log = logging.getLogger(__name__)
 
@@ -72,7 +75,7 @@ class Backlog:
     async def load(self) -> Sequence[SiteEvent]:
         files = await self._secrets.read(BACKLOG)
         self._stored = ()
-        for packed in filter(None, (files.get("events"), files.get("ends"))):
+        for packed in filter(None, map(files.get, _LISTS)):
             try:
                 self._stored = [*self._stored, *_EVENTS.validate_json(zlib.decompress(packed))]
             except (ValueError, zlib.error):
@@ -86,11 +89,9 @@ class Backlog:
         """
         kept = [each for each in events if each.event != "statistics"]  # those have not left, and are queued again
         if kept != list(self._stored):
-            # After a rollback, release 0.6 would discard a whole list that has the end of a job in it.
-            lists = {
-                "events": [each for each in kept if each.event != "ended"],
-                "ends": [each for each in kept if each.event == "ended"],
-            }
+            lists: dict[str, list[SiteEvent]] = {name: [] for name in _LISTS}
+            for each in kept:
+                lists[_LIST_OF_EVENT.get(each.event, "events")].append(each)
             files = {name: zlib.compress(_EVENTS.dump_json(listed)) for name, listed in lists.items()}
             try:
                 await self._secrets.write(BACKLOG, files)
@@ -120,6 +121,7 @@ class AuditTrail:
         self._queue: dict[str, SiteEvent] = {}
         self._has_events = asyncio.Event()
         self._queued_for_jobs: dict[str, _Queued] = {}
+        self._queued_studies: dict[str, SiteEvent] = {}
         self._last_seen: dict[str, SiteJobView] = {}
         self._has_seen_budget = False
         self._queued_retention: SiteEvent | None = None
@@ -129,6 +131,7 @@ class AuditTrail:
     def observe(self, name: str, job: SiteJobView | None) -> None:
         """Queue what has been decided about a SiteJob since it was last observed."""
         self._observe_end(name, job)
+        self._observe_study(name, job)
         if job is None:
             self._queued_for_jobs.pop(name, None)
             return
@@ -141,6 +144,19 @@ class AuditTrail:
             if event is not None and event != earlier:
                 self._add(event)
         self._queued_for_jobs[name] = now
+
+    def _observe_study(self, name: str, job: SiteJobView | None) -> None:
+        """Queue that a person has approved a whole study on this job, or that this approval has ended."""
+        before = self._queued_studies.pop(name, None)
+        if job is not None and not job.deleting and (study := job.status.get("approvedStudy")):
+            facts = {"by": study["user"], "at": study["time"], "study_digest": study["digest"], "until": study["until"]}
+            self._queued_studies[name] = _event("study_approved", _about(job) | facts, job.uid)
+            if self._queued_studies[name] != before:
+                self._add(self._queued_studies[name])
+        elif before is not None:
+            about = {key: value for key, value in before.facts.items() if key != "at"}
+            is_over = str(about["until"]) < self._now().date().isoformat()
+            self._add(_event("study_ended", about | _end_of_study(job, is_over=is_over), before.id))
 
     def _observe_end(self, name: str, job: SiteJobView | None) -> None:
         """Queue that a job has stopped or was deleted, so that the gateway frees any budget that it has reserved."""
@@ -319,13 +335,26 @@ def _decision(job: SiteJobView, admitted: ConditionDict, before: SiteEvent | Non
         return refusal.model_copy(update={"event": "withdrawn"}) if was_approved else refusal
     if approval := job.status.get("approval"):
         facts = {"by": approval["user"], "at": approval["time"], "digest": job.status.get("approvalDigest")}
+        if cover := job.status.get("coveredBy"):
+            facts |= {"covered_by": cover["job"], "study_digest": cover["digest"]}
         return _event("approved", _about(job) | facts, job.uid)
+    if before is not None and "covered_by" in before.facts:
+        return _event("withdrawn", _about(job) | {"by": None, "reason": "no study covers the job any more"}, before.id)
     # Somebody has removed annotations; only the API server's own audit log knows who.
     if before is not None and was_approved:
         return _event("withdrawn", _about(job) | {"by": None}, before.id)
     if before is not None and before.facts.get("by"):
         return _event("decline_lifted", _about(job) | {"by": None}, before.id)
     return before
+
+
+def _end_of_study(job: SiteJobView | None, *, is_over: bool) -> dict[str, JsonValue]:
+    """Return who ended the approval of a study that was given on this job, and why."""
+    if job is None or job.deleting:
+        return {"by": None, "reason": "the approved job was deleted"}
+    if job.decliner:
+        return {"by": job.decliner, "reason": job.decline_reason}
+    return {"by": None, "reason": "its last day is over" if is_over else "it was removed, or no longer fits the job"}
 
 
 def _rejection(job: SiteJobView, admitted: ConditionDict) -> SiteEvent | None:

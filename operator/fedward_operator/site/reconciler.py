@@ -15,12 +15,12 @@ from pydantic import ValidationError
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_operator.api.typed_dicts import SiteJobStatusDict
+from fedward_operator.api.typed_dicts import SiteJobStatusDict, StudyApprovalDict
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.pods import JobView, Problem, explain_refusal, find_stranded, with_events
-from fedward_operator.site import resources
+from fedward_operator.site import resources, studies
 from fedward_operator.site.admission import (
     Admission,
     Admitted,
@@ -84,6 +84,7 @@ class SiteJobReconciler:
         self._guard = IsolationGuard(client, caches, settings)
         self._last_places: dict[str, Place] = {}
         self._last_occupants: set[str] = set()
+        self._last_studies: list[StudyApprovalDict] = []
 
     def policy(self) -> SitePolicySpec | None:
         found = self._caches.policies.values()
@@ -103,6 +104,7 @@ class SiteJobReconciler:
             return await self._reconcile(job, policy)
         finally:
             self._queue_others(policy)
+            self._queue_after_change_of_studies()
 
     async def _reconcile(self, job: SiteJobView, policy: SitePolicySpec | None) -> float | None:
         name, spec = job.name, SiteJobSpec.model_validate(job.spec)
@@ -111,6 +113,25 @@ class SiteJobReconciler:
             await self._retry(job, job.retry, about)
             return 0.0
         job = await self._end_outdated_approval(job, spec)
+        await self._remove_withdrawn_study(job)
+        cover = studies.find_cover(job, spec, self._caches.site_jobs.values(), policy, self._now())
+        if cover:
+            job = replace(job, approved=approval_digest(spec), approver=cover["user"])
+        if cover != job.status.get("coveredBy") and find_approval(job, spec, self._now()):
+            await self._record_cover(job, spec, cover, about)
+            return 0.0
+        return await self._advance(job, spec, policy, cover, about)
+
+    async def _advance(
+        self,
+        job: SiteJobView,
+        spec: SiteJobSpec,
+        policy: SitePolicySpec | None,
+        cover: StudyApprovalDict | None,
+        about: Mapping[str, str],
+    ) -> float | None:
+        """Start or stop the trainer of a job whose approval is settled, and write its status."""
+        name = job.name
         seen = self._observe(job, spec, policy)
         decision = decide(seen)
         if decision.replaces_trainer and seen.trainer is not None:
@@ -127,8 +148,8 @@ class SiteJobReconciler:
             await self._stop(name)
         expiry_s = await self._expire(job, seen, decision.stage, policy)
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
-        if "approval" in status:  # also an empty list, because a missing one marks an approval of an earlier release
-            status["acceptedNetworkPolicies"] = sorted(self._settings.accept_network_policy)
+        if "approval" in status:
+            status.update(self._scope_of_approval(job, cover))
         if (until := offered_until(job, policy)) is not None:
             status["offeredUntil"] = conditions.show_time(until)
         # All sites of a job wait for this one's admission.
@@ -143,6 +164,50 @@ class SiteJobReconciler:
             retry_s = (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
         timers_s = [each for each in (delayed_s, decision.again_s, retry_s, terms_s, expiry_s) if each is not None]
         return min([*timers_s, *self._deadlines_s(name, status)], default=None)
+
+    def _scope_of_approval(self, job: SiteJobView, cover: StudyApprovalDict | None) -> SiteJobStatusDict:
+        """Return the fields of an approved job's status that say how far its approval goes, and where it comes from."""
+        # An empty list is written too, because a missing one marks an approval of an earlier release.
+        fields: SiteJobStatusDict = {"acceptedNetworkPolicies": sorted(self._settings.accept_network_policy)}
+        if study := studies.approved_study(job, self._now()):
+            fields["approvedStudy"] = study
+        if cover:
+            fields["coveredBy"] = cover
+        return fields
+
+    async def _record_cover(
+        self, job: SiteJobView, spec: SiteJobSpec, cover: StudyApprovalDict | None, about: Mapping[str, str]
+    ) -> None:
+        """Record that a job has come under a study's approval, or has got its own instead, before that takes effect.
+
+        The conditions stay as they are, so that the researcher is not told that the job waits for a person.
+        """
+        status = job.status.copy()
+        status.setdefault("conditions", [])
+        status["approval"] = {"user": job.approver, "time": conditions.show_time(self._now())}
+        status["approvalDigest"] = approval_digest(spec)
+        if cover:
+            status["coveredBy"] = cover
+        else:
+            del status["coveredBy"]
+        await self._writer.write(about, job.status, status)
+
+    async def _remove_withdrawn_study(self, job: SiteJobView) -> None:
+        """Remove a study's annotation that has outlasted the job's approval, so that a new one does not revive it.
+
+        `fedward decline` leaves it behind before version 0.9.
+        """
+        if job.approved_study and not job.approver:
+            changes = {"metadata": {"uid": job.uid, "annotations": {naming.APPROVED_STUDY: None}}}
+            await self._client.patch(kinds.SITE_JOB, self._settings.namespace, job.name, changes)
+
+    def _queue_after_change_of_studies(self) -> None:
+        """Schedule a reconciliation of all jobs if the approval of a study has begun or ended."""
+        jobs = sorted(self._caches.site_jobs.values(), key=lambda job: job.name)
+        current = [study for job in jobs if not job.deleting and (study := job.status.get("approvedStudy"))]
+        if current != self._last_studies:
+            self._last_studies = current
+            self._caches.queue_all()
 
     async def _delete_once_counted(
         self, trainer: JobView, decision: SiteJobDecision, status: SiteJobStatusDict
@@ -203,10 +268,13 @@ class SiteJobReconciler:
     def _deadlines_s(self, name: str, status: SiteJobStatusDict) -> list[float]:
         """Return the seconds until each timeout after which a job loses its slot.
 
-        There is one for a trainer that has stalled, and one for each pod that is terminating and may be stuck.
+        There is one for a trainer that has stalled, and one for each pod that is terminating and may be stuck. Another
+        ends the approval of the job's study.
         """
         now = self._now()
         left_s = [patience_left_s(status, now), *(pod.stranded_in_s(now) for pod in self._caches.pods.of(name))]
+        if study := status.get("approvedStudy"):
+            left_s.append(max(studies.seconds_left(study, now), 1.0))
         return [each for each in left_s if each is not None and each > 0]
 
     def _observe(
@@ -256,6 +324,9 @@ class SiteJobReconciler:
         undeclared = {each["name"] for each in inspected if each.get("declaresPatients") is False}
         approval = find_approval(job, spec)
         verdict = admit(spec, policy, settings.trainer_image, approval, now, is_new=is_new, undeclared=undeclared)
+        if isinstance(verdict, Pending) and verdict.reason == reasons.APPROVAL_PENDING:
+            outside = studies.explain_outside(job, self._caches.site_jobs.values(), policy, now)
+            return replace(verdict, message=f"{verdict.message}; {outside}") if outside else verdict
         would_run = isinstance(verdict, Admitted) or verdict.reason == reasons.OUTSIDE_WINDOW
         if would_run and (objection := self._guard.objection(TRAINER)):
             return Pending(reasons.NETWORK_POLICY_OPEN, objection)

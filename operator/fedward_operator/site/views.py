@@ -37,6 +37,7 @@ class SiteJobView:
         turn: the priority that the hub requests in the site's queue; None if the hub sends none.
         decliner, decline_reason: the user name of a person who has refused the job, and why.
         was_declined: a person had refused the job before the hospital lost its copy.
+        approved_study: the annotation with which the approver has approved the job's whole study.
     """
 
     name: str
@@ -56,6 +57,7 @@ class SiteJobView:
     decliner: str = ""
     decline_reason: str = ""
     was_declined: bool = False
+    approved_study: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +134,7 @@ def view_site_job(item: SiteJobDict) -> SiteJobView:
         decliner=annotations.get(naming.DECLINER, "")[:256],
         decline_reason=annotations.get(naming.DECLINE_REASON, "")[:LONGEST_REASON],
         was_declined=naming.DECLINED_BEFORE in annotations,
+        approved_study=annotations.get(naming.APPROVED_STUDY, ""),
     )
 
 

@@ -18,7 +18,13 @@ spec:
       expression: 'variables.refusal.map(name, oldObject == null ? "" : oldObject.metadata.?annotations[?name].orValue(""))'
     - name: refusalAfter
       expression: 'variables.refusal.map(name, object.metadata.?annotations[?name].orValue(""))'
+    - name: studyBefore
+      expression: 'oldObject == null ? "" : oldObject.metadata.?annotations[?"fedward.io/approved-study"].orValue("")'
+    - name: studyAfter
+      expression: 'object.metadata.?annotations[?"fedward.io/approved-study"].orValue("")'
   validations:
+    - expression: 'variables.studyAfter in [variables.studyBefore, ""] || variables.after[0] == request.userInfo.username'
+      messageExpression: '"fedward.io/approved-by must be " + request.userInfo.username + ", the user who approves the study"'
     - expression: 'variables.after in [variables.before, ["", ""]] || variables.after[0] == request.userInfo.username'
       messageExpression: '"fedward.io/approved-by must be " + request.userInfo.username + ", the user who approves"'
     - expression: 'variables.refusalAfter in [variables.refusalBefore, ["", ""]] || variables.refusalAfter[0] == request.userInfo.username'

@@ -276,6 +276,61 @@ spec:
                     type: string
                     description: When the site's operator recorded it
                     pattern: ^[-0-9]{10}T[:0-9]{8}Z$
+              approvedStudy:
+                type: object
+                description: Set while this job's approval covers its whole study; stays at the hospital
+                required: &id001
+                - job
+                - digest
+                - user
+                - time
+                - until
+                properties:
+                  job:
+                    type: string
+                    description: Namespace and name of the job that the person reviewed
+                    maxLength: 127
+                  digest:
+                    type: string
+                    description: Digest of what the study's jobs have in common
+                    pattern: ^[0-9a-f]{64}$
+                  user:
+                    type: string
+                    description: Who approved the study
+                    maxLength: 256
+                  time:
+                    type: string
+                    description: When the site's operator recorded it
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+                  until:
+                    type: string
+                    description: Last day (UTC) of the approval
+                    maxLength: 10
+              coveredBy:
+                type: object
+                description: The approval of a study under which this job runs; stays at the hospital
+                required: *id001
+                properties:
+                  job:
+                    type: string
+                    description: Namespace and name of the job that the person reviewed
+                    maxLength: 127
+                  digest:
+                    type: string
+                    description: Digest of what the study's jobs have in common
+                    pattern: ^[0-9a-f]{64}$
+                  user:
+                    type: string
+                    description: Who approved the study
+                    maxLength: 256
+                  time:
+                    type: string
+                    description: When the site's operator recorded it
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+                  until:
+                    type: string
+                    description: Last day (UTC) of the approval
+                    maxLength: 10
               acceptedNetworkPolicies:
                 type: array
                 description: Those under which a researcher's code is approved; stays at the hospital

@@ -67,6 +67,16 @@ class Requeued(Resource):
     behind: str = Field(max_length=64, description="Release time of the last job that runs before it")
 
 
+class StudyApproval(Resource):
+    """A person's approval of all built-in jobs with the same purpose, patients, split, sites and protection."""
+
+    job: str = Field(max_length=127, description="Namespace and name of the job that the person reviewed")
+    digest: Sha256 = Field(description="Digest of what the study's jobs have in common")
+    user: str = Field(max_length=256, description="Who approved the study")
+    time: Timestamp = Field(description="When the site's operator recorded it")
+    until: str = Field(max_length=10, description="Last day (UTC) of the approval")
+
+
 class SiteJobStatus(deprecated.SiteJobStatusFields):
     """The site's decision, and the state of its trainer."""
 
@@ -76,6 +86,12 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
     message: Sentence = Field("", description="Explanation")
     approval_digest: Sha256 | None = Field(None, description="Digest of all that `fedward approve` has to approve")
     approval: Approval | None = Field(None, description="Who approved it; stays at the hospital")
+    approved_study: StudyApproval | None = Field(
+        None, description="Set while this job's approval covers its whole study; stays at the hospital"
+    )
+    covered_by: StudyApproval | None = Field(
+        None, description="The approval of a study under which this job runs; stays at the hospital"
+    )
     accepted_network_policies: tuple[Annotated[str, Field(max_length=512)], ...] | None = Field(
         None, max_length=256, description="Those under which a researcher's code is approved; stays at the hospital"
     )

@@ -1,0 +1,55 @@
+"""What the signer's sheet says about the later jobs that the approval of a study covers.
+
+`fedward_operator.site.study_terms` has the rule that these sentences describe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedward_cli.privacy.account import Account
+from fedward_cli.study.first_sheet import Row
+from fedward_operator.site.study_terms import fixed_by_protection
+
+_VARYING = {"model.network.name": "network", "rounds.count": "number of rounds"}
+
+
+def rows(account: Account, last_day: str) -> list[Row]:
+    """Return the (heading, text) rows on what a study's approval covers, what that risks, and how it ends."""
+    return [
+        ("Covered", " ".join(_covered(account, last_day))),
+        (
+            "Asked again",
+            "Any other job, such as own code, another fold of a cross-validation, or testing or continuing another "
+            "trained model.",
+        ),
+        ("Added risk", " ".join(_risks(account))),
+        ("To end it", f"Your staff run: fedward decline {account.plan.job.namespace}/{account.plan.job.name} --study"),
+    ]
+
+
+def unlimited_noise(account: Account) -> Iterator[str]:
+    """Yield a warning if the sheet states an ε that the study's jobs together can exceed without limit."""
+    privacy = account.privacy
+    missing = []
+    if (account.training or account.held_out) and privacy.patient_budget is None:
+        missing.append("privacy.patientBudget")
+    if account.whole_site and privacy.budget is None:
+        missing.append("privacy.budget")
+    if missing:
+        yield f"Each job of the study adds its ε, WITHOUT LIMIT. Set {' and '.join(missing)}, or approve single jobs."
+
+
+def _covered(account: Account, last_day: str) -> Iterator[str]:
+    fixed = fixed_by_protection(account.plan, account.privacy.required_filters)
+    varying = [words for name, words in _VARYING.items() if name not in fixed]
+    yield f"Until {last_day}, any number of this group's jobs start without asking you, if they have the same built-in"
+    yield "task, statement, data set, labels, split of patients, hospitals and protection."
+    yield f"Their {', '.join([*varying, 'training settings'])} and computing resources may differ."
+    yield "They also use patients whom you add, and follow your policy as it then is. Your audit log records each job."
+
+
+def _risks(account: Account) -> Iterator[str]:
+    yield "Each job sends its results anew, and the hub can compare them."
+    if account.sends_updates and account.allowance.is_masked:
+        yield "From the sums of several jobs, it could work out your hospital's own update."

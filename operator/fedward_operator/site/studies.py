@@ -1,0 +1,110 @@
+"""Find the approval of a study that covers a job, so that the job needs no approval of its own.
+
+A person approves a study with an annotation on one of its SiteJobs, the covering job. The hub cannot write annotations
+at a hospital, and a covered job never covers another. So the hub can end an approval, by deleting the covering job, but
+can neither make nor prolong one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from datetime import UTC, date, datetime, time
+
+from fedward_operator import conditions
+from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.api.typed_dicts import StudyApprovalDict
+from fedward_operator.site.admission import approval_digest, runs_own_code
+from fedward_operator.site.decide import find_outcome
+from fedward_operator.site.study_terms import fields_outside, study_digest
+from fedward_operator.site.terms import find_refusal
+from fedward_operator.site.views import SiteJobView
+
+_MOST_NAMED_FIELDS = 6
+
+
+def study_annotation(digest: str, last_day: str) -> str:
+    """Return the value of the annotation that approves a study until a day, such as 2027-12-31."""
+    return f"{digest}/{last_day}"
+
+
+def seconds_left(study: StudyApprovalDict, now: datetime) -> float:
+    """Return the seconds until the last day of a study's approval is over."""
+    return (datetime.combine(date.fromisoformat(study["until"]), time.max, UTC) - now).total_seconds()
+
+
+def approved_study(job: SiteJobView, now: datetime) -> StudyApprovalDict | None:
+    """Return the approval that a person has given to a study on this job; None if there is none in force."""
+    if not job.approved_study or job.deleting or find_refusal(job):
+        return None
+    digest, _, last_day = job.approved_study.partition("/")
+    try:
+        spec = SiteJobSpec.model_validate(job.spec)
+        last_day = date.fromisoformat(last_day).isoformat()
+    except ValueError:
+        return None
+    if not _has_own_approval(job, spec) or runs_own_code(spec) or digest != study_digest(job):
+        return None
+    study: StudyApprovalDict = {
+        "job": f"{spec.job.namespace}/{spec.job.name}",
+        "digest": digest,
+        "user": job.approver,
+        "until": last_day,
+    }
+    recorded = job.status.get("approvedStudy") or {}
+    is_recorded = all(recorded.get(name) == value for name, value in study.items())
+    study["time"] = recorded["time"] if is_recorded else conditions.show_time(now)
+    return study if seconds_left(study, now) > 0 else None
+
+
+def find_cover(
+    job: SiteJobView, spec: SiteJobSpec, jobs: Iterable[SiteJobView], policy: SitePolicySpec | None, now: datetime
+) -> StudyApprovalDict | None:
+    """Return the approval of a study under which a job may run; None if there is none, or a person has decided on it.
+
+    A job that has ended keeps the approval under which it ran, but not for another attempt.
+    """
+    if find_refusal(job) or _has_own_approval(job, spec):
+        return None
+    recorded = job.status.get("coveredBy")
+    if find_outcome(job.status, spec.attempt):
+        return recorded
+    covering = [study for study, outside in _compared(job, jobs, policy, now) if not outside]
+    return recorded if recorded in covering else next(iter(covering), None)
+
+
+def explain_outside(
+    job: SiteJobView, jobs: Iterable[SiteJobView], policy: SitePolicySpec | None, now: datetime
+) -> str | None:
+    """Return for the researcher how a job differs from the closest approved study; None if there is no difference."""
+    compared = list(_compared(job, jobs, policy, now))
+    if not compared:
+        return None
+    study, outside = min(compared, key=lambda each: len(each[1]))
+    if not outside:
+        return None
+    named = ", ".join(outside[:_MOST_NAMED_FIELDS]) + (" and more" if outside[_MOST_NAMED_FIELDS:] else "")
+    hint = " (without data.splitSeed, seed draws the split)" if "data.splitSeed" in outside else ""
+    return f"it differs from the approved study of {study['job']} in {named}{hint}"
+
+
+def _compared(
+    job: SiteJobView, jobs: Iterable[SiteJobView], policy: SitePolicySpec | None, now: datetime
+) -> Iterator[tuple[StudyApprovalDict, list[str]]]:
+    """Yield each approved study of the job's own namespace, with the fields that put the job outside it.
+
+    An approval takes effect once it is in the covering job's status, from which the audit log gets it.
+    """
+    for other in jobs:
+        recorded = other.status.get("approvedStudy")
+        if recorded is None or other.spec["job"]["namespace"] != job.spec["job"]["namespace"]:
+            continue
+        if recorded == approved_study(other, now):
+            filters = policy.for_dataset(other.spec["dataset"]).privacy.required_filters if policy else ()
+            with suppress(ValueError):  # admission rejects a job that cannot be read
+                yield recorded, fields_outside(job, other, filters)
+
+
+def _has_own_approval(job: SiteJobView, spec: SiteJobSpec) -> bool:
+    return bool(job.approver) and job.approved == approval_digest(spec)

@@ -1,0 +1,65 @@
+"""The sheet on which a hospital approves a whole study."""
+
+import pytest
+from tests.unit.cli.privacy.test_first_sheet import private
+from tests.unit.cli.privacy.test_review import JOB, NOISE, script, subject
+from tests.unit.operator.site.conftest import plan_for, policy
+
+from fedward_cli.errors import InputError
+from fedward_cli.study.audit_summary import Summary
+from fedward_cli.study.pages import as_html, first_sheet_as_text
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import as_study
+
+
+def job(plan=None, last_day="2999-12-31", approval="manual", **privacy):
+    rules = policy(approval=approval, privacy=privacy)
+    return subject(plan, rules, last_day=last_day, digest="a" * 64, study_digest="b" * 64)
+
+
+@pytest.mark.parametrize("is_study", [False, True])
+def test_only_a_studys_sheet_names_later_jobs_above_the_signature(is_study):
+    found = review(as_study(job()) if is_study else job())
+    signed, below = as_html([found]).split("Signature")
+    assert ["Until 2999-12-31" in each for each in (signed, first_sheet_as_text(found))] == [is_study] * 2
+    assert ("b" * 64 in below) == is_study
+
+
+@pytest.mark.parametrize("filters", [[], [NOISE]])
+def test_the_sheet_lets_the_rounds_differ_only_if_the_rule_does(filters):
+    covered = dict(review(as_study(job(requiredFilters=filters))).coverage)["Covered"]
+    assert ("rounds" in covered) == (not filters)
+
+
+@pytest.mark.parametrize("budget", [None, {"epsilon": 8}])
+def test_the_signer_reads_if_the_studys_epsilon_has_no_limit(budget):
+    points = review(as_study(job(private(1), patientBudget=budget))).open_points
+    assert any("patientBudget" in each for each in points) == (budget is None)
+
+
+@pytest.mark.parametrize(
+    ("changes", "named"),
+    [
+        ({"plan": plan_for(model=script())}, "own code"),
+        ({"last_day": None}, "until"),
+        ({"last_day": "2020-01-01"}, "until"),
+        ({"approval": "automatic"}, "approval: manual"),
+    ],
+)
+def test_a_study_needs_a_built_in_task_a_last_day_and_manual_approval(changes, named):
+    with pytest.raises(InputError, match=named):
+        as_study(job(**changes))
+
+
+@pytest.mark.parametrize(
+    ("event", "facts"),
+    [
+        ("study_approved", {"by": "ann", "until": "2999-12-31"}),
+        ("approved", {"by": "ann", "covered_by": "research/first"}),
+        ("study_ended", {"by": "bob", "reason": "the vote has expired"}),
+    ],
+)
+def test_the_exported_audit_log_states_each_decision_on_a_study(event, facts):
+    (found,) = Summary([{"time": "2026-03-04T12:00:00Z", "event": event, "facts": JOB | facts}]).jobs
+    ((_, sentence),) = found.history
+    assert all(each in sentence for each in facts.values())

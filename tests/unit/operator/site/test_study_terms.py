@@ -1,0 +1,189 @@
+"""Which jobs belong to the study of an approved job."""
+
+import json
+from typing import get_args, get_origin
+
+import pytest
+from pydantic import BaseModel
+from tests.unit.autoconfig import factories
+from tests.unit.autoconfig.classification import test_classification as classifiers
+from tests.unit.operator.site.conftest import plan_for, resource, site_job
+
+from fedward_operator import naming
+from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.site.study_terms import MAY_BE_OFF, MAY_VARY, MAY_VARY_IN_REQUEST, fields_outside, study_digest
+from fedward_operator.site.views import view_site_job
+from fedward_protocol.plan import GaussianNoise, Plan, Study
+
+NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}
+SECURE = {"aggregation.secure": True}
+PRIVATE = "training.differentialPrivacy"
+BASE = {"sites": ["east", "north", "south", "west"], "rounds.quorum": 4, "study.purpose": "To outline tumours."}
+NOISY = {f"{PRIVATE}.targetEpsilon": 3, f"{PRIVATE}.sharedNoise": {}, "evaluation.noise.epsilon": 3}
+
+OTHER_VALUES = {
+    "federation": "other.example.org",
+    "job.namespace": "other",
+    "sites": ["east", "north", "south", "yonder"],
+    "ancestors": [{"job": {"name": "a", "namespace": "b", "uid": "12345678"}, "sites": []}],
+    "model.task": "classification",
+    "model.bundle": {"files": {}},
+    "model.script": {},
+    "model.initial": "a" * 64,
+    "model.local": ["head.*"],
+    "data.dataset": "other",
+    "data.format": "nnunet",
+    "data.modalities": ["t1c"],
+    "data.regions": {"liver": ["liver"]},
+    "data.targets": [{"name": "hiv"}],
+    "data.patientPattern": "(.*)",
+    "data.validationFraction": 0.205,
+    "data.testFraction": 0.1,
+    "data.splitSeed": 1,
+    "data.unreadableCases": "stop",
+    "rounds.quorum": 3,
+    "aggregation.secure": True,
+    "privacy.filters": [NOISE],
+    f"{PRIVATE}.targetEpsilon": 4,
+    f"{PRIVATE}.noiseMultiplier": 1,
+    f"{PRIVATE}.delta": 0.1,
+    f"{PRIVATE}.sharedNoise.colludingSites": 2,
+    "training.initialOutputs": ["liver"],
+    "training.largestComponent": ["wt"],
+    "training.predictionChecks": True,
+    "training.coarseProfile": True,
+    "training.penalties": [1],
+    "evaluation.maxMetrics": 100,
+    "evaluation.externalSites": ["west"],
+    "evaluation.trainAlone": True,
+    "evaluation.noise.epsilon": 4,
+    "evaluation.noise.delta": 1e-4,
+    "evaluation.subgroups": {"sex": ["female"]},
+    **{f"study.{field.alias}": "other" for field in Study.model_fields.values()},
+}
+"""Another value for each field that a study fixes. A new field of the plan belongs here, or into `MAY_VARY`."""
+
+
+def plan_with(settings):
+    document = json.loads(plan_for().canonical())
+    for path, value in json.loads(json.dumps(BASE | settings)).items():
+        *sections, name = path.split(".")
+        section = document
+        for each in sections:
+            section = section.setdefault(each, {})
+        section[name] = value
+    return Plan.model_validate(document)
+
+
+def view(plan, labels=None, **request):
+    return view_site_job(resource("brain", site_job(plan, **request), labels=labels))
+
+
+def outside(approved, changes, *more):
+    return fields_outside(view(plan_with(approved | changes)), view(plan_with(approved)), *more)
+
+
+def paths_of(annotation, prefix=""):
+    """Yield the path of each section and field of a schema. A list counts as one field."""
+    if get_origin(annotation) in (tuple, dict):
+        return
+    for each in get_args(annotation):
+        yield from paths_of(each, prefix)
+    if isinstance(annotation, type) and issubclass(annotation, BaseModel):
+        for name, field in annotation.model_fields.items():
+            path = prefix + (field.alias or name)
+            yield path
+            if path not in OTHER_VALUES:
+                yield from paths_of(field.annotation, f"{path}.")
+
+
+PATHS = set(paths_of(Plan))
+FIELDS = PATHS - {path.rpartition(".")[0] for path in PATHS}
+
+
+@pytest.mark.parametrize("field", sorted(FIELDS - MAY_VARY))
+def test_each_field_of_the_schema_that_is_not_listed_puts_a_job_outside(field):
+    approved = {field: 2} if field.endswith("noiseMultiplier") else NOISY
+    change = {field: OTHER_VALUES[field]}
+    assert outside(approved, change) == [field]
+    assert study_digest(view(plan_with(approved))) != study_digest(view(plan_with(approved | change)))
+
+
+def test_the_listed_fields_exist():
+    assert MAY_VARY | MAY_BE_OFF <= PATHS
+    assert set(paths_of(SiteJobSpec)) >= MAY_VARY_IN_REQUEST
+
+
+def test_a_stored_approval_keeps_its_digest():
+    stored = "e08924ca459b7bd3076554de896eafe3a497e2b639ff50ce0796b77b085f27ee"
+    assert study_digest(view(plan_with(NOISY | SECURE))) == stored
+
+
+@pytest.mark.parametrize(
+    ("approved", "changes", "named"),
+    [
+        ({}, {"seed": 1}, ["data.splitSeed"]),
+        ({}, {"seed": 1, "data.splitSeed": 0}, []),
+        ({}, {"rounds.count": 0}, ["rounds.count"]),
+        ({"rounds.count": 0}, {"rounds.count": 1}, ["rounds.count"]),
+        ({}, {"training.channelDropout": 0.1}, ["training.channelDropout"]),
+        ({"training.channelDropout": 0.2}, {"training.channelDropout": 0.1}, []),
+        ({"evaluation.trainAlone": True}, {"evaluation.trainAlone": False}, []),
+        ({}, {"training.weightCap": 9, "aggregation.weightExponent": 2}, []),
+        (SECURE, {"training.weightCap": 9}, ["training.weightCap"]),
+        (SECURE, {"aggregation.weightExponent": 0.5}, []),
+        (SECURE, {"aggregation.weightExponent": 2}, ["aggregation.weightExponent"]),
+        (SECURE | {"training.weightCap": 9}, {"aggregation.secure": False}, ["aggregation.secure"]),
+        (NOISY, {"rounds.count": 50}, []),
+        (NOISY, {PRIVATE: None}, [PRIVATE]),
+        (NOISY, {f"{PRIVATE}.sharedNoise": None}, [f"{PRIVATE}.sharedNoise"]),
+        ({f"{PRIVATE}.noiseMultiplier": 2}, {"training.localSteps": 50}, ["training.localSteps"]),
+        ({"privacy.filters": [NOISE]}, {"rounds.count": 50}, ["rounds.count"]),
+        ({"model.local": ["head.*"]}, {"model.network.name": "VNet"}, ["model.network.name"]),
+    ],
+)
+def test_a_setting_may_vary_unless_patients_or_protection_depend_on_it(approved, changes, named):
+    assert outside(approved, changes) == named
+
+
+def test_the_noise_that_a_policy_requires_fixes_the_rounds_too():
+    assert outside({}, {"rounds.count": 50}, [GaussianNoise(**NOISE)]) == ["rounds.count"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "named"),
+    [
+        ({"resources": {"gpu": {"count": 2}, "memory": "8Gi"}, "attempt": 2}, []),
+        ({"image": "example.org/own:1"}, ["image"]),
+        ({"podTemplate": {"priorityClassName": "urgent"}}, ["podTemplate.priorityClassName"]),
+        ({"labels": {naming.LABEL_INITIAL_JOB: "earlier"}}, ["model.initial.job"]),
+    ],
+)
+def test_the_request_around_the_plan_counts_too(changes, named):
+    assert fields_outside(view(plan_for(), **changes), view(plan_for())) == named
+
+
+TRIES = [{"rounds": {"count": 7}}, {"seed": 5, "data": {"splitSeed": 0}}, {"training": {"optimizer": {"lr": 0.003}}}]
+SIZES = [(50, 50, 50), (3000, 400, 300, 200, 200, 100, 100)]
+
+
+@pytest.mark.parametrize("sizes", SIZES)
+@pytest.mark.parametrize("shape", [(300, 200), (160, 160, 90)])
+def test_automatic_tries_of_a_segmentation_are_one_study(shape, sizes):
+    sites = [factories.site(shape, cases=cases) for cases in sizes]
+    first = {"effort": "quick", "aggregation": {"secure": True}}
+    approved = view(factories.plan_for(*sites, **first))
+    for changes in (*TRIES, {"effort": "full"}, {"model": {"network": {"name": "DynUNet"}}}):
+        assert fields_outside(view(factories.plan_for(*sites, **first | changes)), approved) == [], changes
+
+
+@pytest.mark.parametrize("sizes", SIZES)
+def test_automatic_tries_of_a_classifier_are_one_study_but_a_linear_head_reveals_more(sizes):
+    def tried(**changes):
+        sites = [classifiers.hospital(cases=cases) for cases in sizes]
+        return view(classifiers.plan_for(*sites, aggregation={"secure": True}, **changes))
+
+    full = {"model": {"auto": {"effort": "full"}}}
+    for changes in (*TRIES[:2], full):
+        assert fields_outside(tried(**changes), tried()) == [], changes
+    assert fields_outside(tried(), tried(**full)) == ["training.penalties"]
