@@ -7,12 +7,13 @@ scans. The time of a classifier is extrapolated from them, and no GPU was measur
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from fedward_autoconfig.segmentation.networks import topology_for
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
+from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
@@ -72,6 +73,21 @@ def site_work(plan: Plan, site: Statistics) -> SiteWork | None:
         return SiteWork(steps, None, gpu_s)
     step_s = plan.training.batch_size * sample_s + (_MUON_STEP_S if plan.training.optimizer.name == "Muon" else 0)
     return SiteWork(steps, overhead_s + steps * step_s, gpu_s)
+
+
+def short_deadline_warning(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
+    """Yield a warning if the deadline would leave the largest site out of the rounds, even on a GPU."""
+    if plan.rounds.quorum in ("100%", len(plan.training_sites)) or not plan.rounds.count:
+        return
+    if trains_only_a_linear_head(plan):
+        return
+    steps = max((_steps_in_a_round(plan, site) for site in sites), default=0)
+    if (seconds := steps * ASSUMED_STEP_S) > plan.rounds.deadline_s:
+        yield Advice(
+            f"the largest site may miss rounds.deadline in every round, and then not train the model: its {steps:,} "
+            f"steps take about {seconds:,.0f} s if a step takes {ASSUMED_STEP_S} s",
+            "lengthen the deadline, or give all sites the same, smaller training.localSteps",
+        )
 
 
 def trains_only_a_linear_head(plan: Plan) -> bool:

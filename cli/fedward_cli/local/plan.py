@@ -98,7 +98,9 @@ def _document(job: JobFile) -> dict[str, Any]:
         document["estimatedDuration"] = estimated_duration(plan, job.site_data)
     document["guarantees"] = guarantees(job, plan)
     if job.configuration:
-        document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
+        unused = unused_fields(plan)
+        choices = (each for each in job.configuration.choices if each.field not in unused)
+        document["choices"] = [each.model_dump(mode="json") for each in choices]
     return document
 
 

@@ -8,8 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
 from typing import Any
 
+from fedward_autoconfig.spec.draft import loss_in
 from fedward_cli.errors import printable
-from fedward_cli.jobs.lost_parts import loss_in, lost_parts
+from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.records import Choice
 from fedward_protocol.text import listed, per_axis
 

@@ -7,9 +7,11 @@ from typing import Any
 
 from fedward_autoconfig.classification.rules import TOO_SHORT_FOR_A_HEAD
 from fedward_autoconfig.classification.targets import names_show_positive
+from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
 from fedward_autoconfig.inputs.channels import unused_channels
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
+from fedward_autoconfig.spec.draft import Choice
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
@@ -52,6 +54,7 @@ def cautions(
     known = list(sites)
     if task := plan.model.built_in_task:
         warnings += rules_of(task).cautions(plan, known)
+        warnings += short_deadline_warning(plan, known)
     if earlier and not given["data"].get("modalities") and (unused := unused_channels(known, plan.data.modalities)):
         warnings.append(
             Advice(
@@ -133,3 +136,8 @@ def other_method(reasons: Iterable[str]) -> Iterator[str]:
             "whereas a longer job trains only a linear head",
             f"to try that method, start a new run with at least {FIRST_STEP} rounds",
         )
+
+
+def lost_network(choices: Iterable[Choice]) -> list[str]:
+    """Return a warning if the job cannot have the network that suits it, or cannot train it as it should."""
+    return [f"this job runs {each.loss}" for each in choices if each.loss and each.field.startswith("model.network")]

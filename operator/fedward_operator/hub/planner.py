@@ -24,7 +24,7 @@ from fedward_operator.api.job import (
 )
 from fedward_operator.api.typed_dicts import FederatedJobStatusDict
 from fedward_operator.hub.cache import Heartbeat, HubCaches, own
-from fedward_operator.hub.cautions import cautions
+from fedward_operator.hub.cautions import cautions, lost_network
 from fedward_operator.hub.children import Owner, child_manifest
 from fedward_operator.hub.losses import write_losses
 from fedward_operator.hub.observed import PlanNotes
@@ -210,6 +210,7 @@ class Planner:
         if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
             files["warnings.json"] = json.dumps(records)
         doubts = cautions(given_fields(spec), plan, earlier, shared.statistics.values(), capabilities)
+        doubts += lost_network(choices)
         doubts += _planned_without(absent)
         doubts += withheld_scores(plan, statistics, of_all_sites.min_cases)
         if doubts:

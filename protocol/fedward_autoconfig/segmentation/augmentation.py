@@ -50,6 +50,7 @@ def choose_mirror(draft: Draft, pool: CombinedStatistics, geometry: Geometry | N
     elif sided:
         directions = " and ".join(_AXES[pool.dimensions][axis] for axis in sorted(sided))
         reason = f"{directions} mirroring could swap labels that belong to one side"
+        reason += ", so only the other axes are mirrored" if mirror else ""
     if not set(draft.choose("training.mirror", mirror, reason)) <= set(axes):
         raise ConfigurationError("training.mirror names axis 2, which 2D images do not have; use 0 and 1")
 

@@ -75,13 +75,13 @@ def choose_geometry(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     elif draft.is_quick:
         most_voxels = _QUICK_CROPS_PER_SCAN * math.prod(patch_at(spacing))
         if math.prod(pool.shape(spacing)) > 1.5 * most_voxels:  # a smaller gain is not worth the blur
-            reason = f"coarser than the scans' {show_size(spacing)}, so that a small patch shows enough of a scan"
+            reason = f"coarser than the median {show_size(spacing)}, so that a small patch shows enough of a scan"
             spacing = _coarsen(pool, spacing, most_voxels)
     spacing = choose_spacing(draft, spacing, reason)
 
     shape = pool.shape(spacing)
     budget = "a short training on a CPU" if draft.is_quick else f"{memory_gib:g} GiB"
-    reason = f"as much of the median scan ({show_size(shape)} voxels) as fits the network and {budget}"
+    reason = f"as much of a cropped, resampled scan (about {show_size(shape)} voxels) as fits the network and {budget}"
     patch = tuple(draft.choose("training.patch", patch_at(spacing), reason))
     topology = choose_network(draft, patch, spacing)
 
@@ -135,7 +135,7 @@ def feature_capacity(draft: Draft, memory_gib: float, dimensions: int) -> float:
 
 def _native_spacing(pool: CombinedStatistics) -> tuple[list[float], str]:
     spacing = list(pool.spacing)
-    reason = f"the median of {pool.cases} cases"
+    reason = "the median of the sites' scans"
     *plane, across = sorted(range(pool.dimensions), key=lambda axis: spacing[axis])
     shape = pool.shape(spacing)
     are_thick = all(spacing[across] > _THICK * spacing[axis] for axis in plane)

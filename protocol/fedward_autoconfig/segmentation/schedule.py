@@ -161,7 +161,8 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     choose_secure_sum(draft, samples)
     # At full effort, a tiny site's short rounds must not cost the large sites their warm-up.
     warmup = min(10, (min(steps) if draft.is_quick or draft.has_noise else int(fmean(steps))) // 5)
-    draft.choose("training.warmupSteps", warmup, "the optimiser starts each round without history")
+    reason = "the optimiser starts each round without history" if warmup else "some rounds have too few steps for one"
+    draft.choose("training.warmupSteps", warmup, reason)
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
     evaluation_work = max(len(steps), draft.held_out * pool.cases) * _evaluation_work(draft, pool, geometry)
@@ -174,7 +175,8 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     seconds = (training_work + evaluation_work) / schedule.work_per_second
     hours = min(math.ceil(5 * seconds / 3600), 9999)
     machine = "CPU core" if draft.is_quick else "GPU"
-    draft.choose("rounds.deadline", f"{hours}h", f"ample for a round even if all sites share one slow {machine}")
+    reason = f"ample for a round even if all sites share one slow {machine}"
+    draft.choose("rounds.deadline", f"{hours}h", reason if draft.is_quick else f"{reason}, but not meant for a CPU")
 
 
 def _obstacle_to_epochs(draft: Draft, pool: CombinedStatistics) -> str | None:
@@ -303,7 +305,8 @@ def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int])
         factor = _sites_factor(samples) if _starts_from_tuned_encoder(draft) else 1
         rate = float(f"{factor * tuning.encoder_rate:.2g}")
         if rate > tuning.encoder_rate:
-            reason = f"more than a single site's {tuning.encoder_rate:g}, because {len(samples)} sites share the steps"
+            reason = f"more than a single site's {tuning.encoder_rate:g}, because the sites share the steps"
+            reason += "; the decoder gets twice this rate"
         draft.choose("training.optimizer.lr", rate, reason)
     elif only_refines(draft) or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", schedule.learning_rate / 5, "small steps preserve the initial weights")

@@ -165,7 +165,7 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
     else:
         shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
     size = show_size(shape[axis] for axis in plane)
-    reason = f"as much of the median slice as the effort allows; after resampling, that slice has {size} pixels"
+    reason = f"as much of a slice as the effort allows; cropped and resampled, a typical one has {size} pixels"
     if draft.get("training.resize") and not draft.get("training.pictureSize"):
         reason = "each picture is resized to this, which has about the usual proportions and suits the effort"
     patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
@@ -232,7 +232,9 @@ def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None) 
     reason = "a 2D U-Net on a pretrained encoder learns most from the few pictures of a study"
     if across is not None and _is_thick(pool, across):
         ratio = pool.spacing[across] / max(pool.spacing[axis] for axis in _plane(pool, across))
-        reason = f"slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
+        reason = (
+            f"typical slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
+        )
     elif across is not None:
         reason = "an affordable 3D crop would show too little of a scan, so a 2D network segments one slice at a time"
     if obstacle := draft.capabilities.obstacle_to(DEFAULT_SLICE_NETWORK):
@@ -340,17 +342,17 @@ def _spacing(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -> tu
     if a thin label needs that.
     """
     spacing = [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in pool.spacing]
-    reason = f"the median of {pool.cases} cases"
+    reason = "the median of the sites' scans"
     finest = min(spacing[axis] for axis in plane)
     whole = math.sqrt(math.prod(pool.extent[axis] for axis in plane) / _CROP_PIXELS[draft.effort])
     step = _coarsest_step(draft, pool, plane, whole)
     # A smaller gain is not worth the blur.
     if draft.is_quick and step > _NOTABLE_RATIO * finest:
         aim = "a crop shows a whole slice" if step == whole else "a crop shows more of a slice"
-        reason = f"coarser than the scans' {show_size(spacing)}, so that {aim}"
+        reason = f"coarser than the median {show_size(spacing)}, so that {aim}"
         spacing = _within_slices(spacing, plane, step)
     elif finest > _NOTABLE_RATIO * (step := _enlarged_step(draft, pool, finest, whole)):
-        reason = f"finer than the scans' {show_size(spacing)}, so that the encoder's strides do not skip a thin label"
+        reason = f"finer than the median {show_size(spacing)}, so that the encoder's strides do not skip a thin label"
         spacing = [float(f"{step:.3g}") if axis in plane else own for axis, own in enumerate(spacing)]
     if pool.dimensions == 3:
         reason += "; each scan keeps its own slices"

@@ -24,5 +24,5 @@ def choose_prediction_checks(draft: Draft) -> None:
         draft.choose("training.predictionChecks", False, "the training stays the same")
         draft.note_loss("training.predictionChecks", "notes on unusual scans", f"{field} can distort their statistics")
         return
-    reason = f"sites with {FEWEST_PROFILED_PATIENTS} training patients add statistics for predict to note unusual scans"
+    reason = f"sites with {FEWEST_PROFILED_PATIENTS} or more training patients add statistics to note unusual scans"
     draft.choose("training.predictionChecks", True, reason)

@@ -33,6 +33,8 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
         draft.choose("evaluation.noise", noise.model_dump(), reason)
     if draft.get("evaluation.noise") is not None and draft.get("rounds.patience") is None:
         reason = "each further validation would add noise to all of them"
+        if draft.get("data.validationFraction") == 0:
+            reason = "the job draws no validation patients, so it compares no rounds"
         draft.choose("evaluation.every", max(1, draft.get("rounds.count")), reason)
 
 

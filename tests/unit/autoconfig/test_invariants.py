@@ -13,6 +13,7 @@ from tests.unit.autoconfig.segmentation.test_slices import lesion
 
 from fedward_autoconfig.spec.draft import Draft
 from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.cautions import lost_network
 from fedward_operator.hub.planning import configured, given_fields, resolve
 from fedward_protocol.secure_aggregation import weight_cap
 
@@ -173,3 +174,4 @@ def test_a_field_keeps_the_recipe_or_the_plan_names_it_with_the_loss(base, setti
     study = Study("thick slices", (40, 30, 20), settings=base | setting)
     (path,) = setting
     assert (study.plan.model.network.name, path in study.losses) == (network, is_named)
+    assert bool(lost_network(study.configuration[1])) == is_named

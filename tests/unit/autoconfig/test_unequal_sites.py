@@ -6,6 +6,7 @@ from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
 from tests.unit.autoconfig.test_large_studies import BRAINS, steps
 
 from fedward_autoconfig import configure
+from fedward_operator.hub.cautions import cautions
 from fedward_protocol.datasets.statistics import LabelStatistics
 
 
@@ -48,6 +49,14 @@ def test_steps_are_equal_if_a_robust_rule_would_drop_the_longer_updates(algorith
 def test_sites_with_too_many_cases_for_epochs_get_the_rounds_of_equal_sites(sizes):
     sites = [site((140, 171, 137), cases=count) for count in sizes]
     assert plan_for(*sites).rounds.count == plan_for(*[sites[0]] * len(sites)).rounds.count
+
+
+@pytest.mark.parametrize(
+    ("deadline", "quorum", "is_warned"), [("1m", "75%", True), ("1h", "75%", False), ("1m", "100%", False)]
+)
+def test_a_deadline_that_would_leave_out_the_largest_site_gets_a_warning(deadline, quorum, is_warned):
+    plan = plan_for(*BRAINS, rounds={"deadline": deadline, "quorum": quorum})
+    assert any("rounds.deadline" in each for each in cautions(job_spec(BRAINS), plan, None, BRAINS)) == is_warned
 
 
 def hospital(cases, **counts):
