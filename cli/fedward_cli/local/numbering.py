@@ -14,6 +14,8 @@ from fedward_cli.jobs.automatic import with_stored_choices
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.continuation import longer_plan, remove
+from fedward_cli.local.missing_tests import lacks_tests
+from fedward_cli.local.outdated import changes_since
 from fedward_cli.records import RESULT, read_result, read_rounds
 from fedward_protocol.reasons import RefusedError
 
@@ -22,21 +24,27 @@ RUNS = Path("runs")
 
 @contextmanager
 def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> Iterator[Path]:
-    """Yield the folder for a run: `out`, or else the folder in which this job was begun, or else a new numbered one."""
+    """Yield the folder for a run: `out`, or else the folder in which this job was begun, or else a new numbered one.
+
+    A run that has completed on earlier data is not this job's result, so it is passed over.
+    """
     if out is not None:
         yield out
         return
     name = job.job.metadata.name
     existing = _numbered(name)
     newest_first = [existing[number] for number in sorted(existing, reverse=True)]
-    reusable = [path for path in newest_first if is_run_of(path, job)]
-    reusable += [path for path in newest_first[:1] if _is_false_start(path) and not is_in_use(Folder(path))]
-    if reusable:
-        yield reusable[0]
+    same_job = [path for path in newest_first if is_run_of(path, job)]
+    current = (path for path in same_job if not _is_outdated(path, job))
+    false_starts = (path for path in newest_first[:1] if _is_false_start(path) and not is_in_use(Folder(path)))
+    if reusable := next(current, None) or next(false_starts, None):
+        yield reusable
         return
     is_first = not RUNS.exists()
     path = _claim(name, max(existing, default=0) + 1)
-    if newest_first:
+    if same_job:
+        say(f"a new run in {path}, because the data have changed since {same_job[0]}")
+    elif newest_first:
         last = shlex.quote(str(newest_first[0]))
         hint = f"; to add rounds to {last} instead, use --out {last}" if _adds_rounds(newest_first[0], job) else ""
         say(f"a new run in {path}{hint}")
@@ -77,6 +85,23 @@ def is_run_of(path: Path, job: JobFile) -> bool:
         return explicit.plan_to_resume(before) == before and has_same_data(folder, explicit)
     except (OSError, InputError):
         return False
+
+
+def _is_outdated(path: Path, job: JobFile) -> bool:
+    """Return whether a run has completed, and its data have changed since it read them."""
+    try:
+        result = read_result(path)
+    except (OSError, InputError):
+        return False
+    if result.state != "Completed":
+        return False
+    folder = Folder(path)
+    data = job.data_folders()
+    if lacks_tests(result):  # a site may have been repaired, so that the same command makes up its test
+        tested = {score.site for score in result.scores if score.split != "validation"}
+        owing = set(folder.read_plan().test_sites) - tested
+        data = {site: root for site, root in data.items() if site not in owing}
+    return any(changes_since(result, folder, site, root) for site, root in data.items())
 
 
 def _adds_rounds(path: Path, job: JobFile) -> bool:

@@ -34,17 +34,21 @@ def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -
     """
     problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
     for site, root in data.items():
-        path = _digest_path(folder, site)
-        stored = path.read_text(errors="replace") if path.exists() else ""
-        # Making up a test moves the run's end, which must not hide the changes since the digest was stored.
-        since = min(_read_at(result), path.stat().st_mtime) if path.exists() else _read_at(result)
-        newer = DataFiles(root, folder.out).changes(since, stored)
+        newer = changes_since(result, folder, site, root)
         if not newer:
             continue
-        effect = "are" if stored else "may be"
+        effect = "are" if _stored_digest(folder, site) else "may be"
         detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
         problems.append(Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Give a new --out."))
     return _with_problems(result, folder, [*problems, *changed_sources(data.values(), folder.out)])
+
+
+def changes_since(result: Result, folder: Folder, site: str, root: Path) -> str:
+    """Describe how a site's data in `root` have changed since a completed run; "" if they have not."""
+    path = _digest_path(folder, site)
+    # Making up a test moves the run's end, which must not hide the changes since the digest was stored.
+    since = min(_read_at(result), path.stat().st_mtime) if path.exists() else _read_at(result)
+    return DataFiles(root, folder.out).changes(since, _stored_digest(folder, site))
 
 
 def mark_outdated_copies(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
@@ -56,6 +60,11 @@ def _with_problems(result: Result, folder: Folder, problems: list[Problem]) -> R
     if tuple(problems) == result.problems:
         return result
     return write_result(folder.out, result.model_copy(update={"problems": tuple(problems)}))
+
+
+def _stored_digest(folder: Folder, site: str) -> str:
+    path = _digest_path(folder, site)
+    return path.read_text(errors="replace") if path.exists() else ""
 
 
 def _digest_path(folder: Folder, site: str) -> Path:

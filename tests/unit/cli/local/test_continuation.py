@@ -1,8 +1,10 @@
 """Which runs take more rounds."""
 
 import asyncio
+from datetime import UTC, datetime, timedelta
 
 import pytest
+from tests.unit.cli import runs
 from tests.unit.cli.scans import write_site
 
 from fedward_cli.errors import InputError
@@ -12,8 +14,10 @@ from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import continue_run, longer_plan
 from fedward_cli.local.numbering import run_folder
+from fedward_cli.local.outdated import record_data
 from fedward_cli.local.request import Request
-from fedward_cli.records import ROUNDS
+from fedward_cli.records import RESULT, ROUNDS, Problem, write_record
+from fedward_cli.records.findings import TEST_MISSING
 from fedward_server.journal import Journal
 
 
@@ -74,3 +78,25 @@ def test_an_automatic_run_is_found_again_and_continues_with_its_choices(tmp_path
 
     plan = begin(folder, longer).plan
     assert (plan.rounds.count, plan.training, plan.job) == (999, first.training, first.job)
+
+
+@pytest.mark.parametrize(
+    ("content", "lacks_test", "expected"),
+    [("", False, "segmentation"), ("case1", False, "segmentation-2"), ("case1", True, "segmentation")],
+)
+def test_changed_data_begin_a_new_run_unless_their_test_is_missing(
+    tmp_path, monkeypatch, content, lacks_test, expected
+):
+    monkeypatch.chdir(tmp_path)
+    write_site(tmp_path / "north")
+    (tmp_path / "north/opt-out.txt").touch()
+    job = Request(None, ["north=north"], test_fraction=0.2).job_to_run(None)
+    folder = begun(tmp_path / "runs/segmentation", configure_job(job, print))
+    record_data(runs.result(finished_at=datetime.now(UTC) + timedelta(days=1)), folder, job.data_folders())
+    problems = [Problem(reason="NotEvaluated", detail=TEST_MISSING)] if lacks_test else []
+    write_record(folder.out / RESULT, runs.result(problems=problems))
+
+    (tmp_path / "north/opt-out.txt").write_text(content)
+
+    with run_folder(job, None, print) as found:
+        assert found.name == expected
