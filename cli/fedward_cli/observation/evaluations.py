@@ -55,7 +55,8 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     if silent := [site for site in plan.test_sites if site not in tested]:
         yield Advice(
             f"the test leaves out {_listed(silent)}: {TEST_MISSING}",
-            "repeat the command to make it up, or on a cluster score the model in a job with rounds.count: 0",
+            "repeat the command to make it up; on a cluster, apply a copy of the job under a new name, with "
+            f"rounds.count: 0 and model.initial.job: {plan.job.name}",
         )
     if empty := [name for name, site in tested.items() if _is_empty(site)]:
         yield f"the test leaves out {_listed(empty)}: {_causes_of_empty_test(plan)}"

@@ -109,7 +109,7 @@ class PairedScores:
         if untested:
             self.warnings.append(
                 f"These runs lack their test, and are left out: {listed(f'({run})' for run in untested)}. "
-                "Their reports name the sites. Repeat the command that trained them to make the test up."
+                "Their reports name the sites, and say how to make the test up."
             )
         if unscored := [f"({run})" for run in left_out if run not in untested]:
             self.warnings.append(
