@@ -29,6 +29,8 @@ class Declared:
         part: The split, such as "training", to which the hospital has assigned the case; None if the job chooses.
         is_excluded: The case is set aside, or an opt-out excludes its patient.
         refusal: The error for a program that lists the case, if a file that Fedward does not read holds it out.
+        aliases: The other names of the case and its patient, which an opt-out can use.
+        scans: Those of the `files` that are no masks.
     """
 
     name: str
@@ -38,6 +40,8 @@ class Declared:
     is_excluded: bool
     files: tuple[Path, ...] = ()
     refusal: RefusedError | None = None
+    aliases: tuple[str, ...] = ()
+    scans: tuple[Path, ...] = ()
 
 
 class Declarations:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -59,6 +59,33 @@ def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarati
             named = replace(named, patient=declared.patient)
         given.append(GivenCase(own, named, declared))
     return given
+
+
+def with_all_names(
+    candidates: Iterable[Candidate], cases: Sequence[GivenCase], declarations: Declarations
+) -> Iterator[Candidate]:
+    """Yield the candidates with the names that an opt-out can use, so that the cohort can be searched for them.
+
+    A program may list only some of a patient's cases, so the patient's first candidate gets the names of all.
+    """
+    of_hospital: dict[str, list[Declared]] = defaultdict(list)
+    for declared in declarations.cases:
+        of_hospital[declared.patient].append(declared)
+    names: dict[str, set[str]] = defaultdict(set)
+    scans: dict[str, set[Path]] = defaultdict(set)
+    for case in cases:
+        patient = case.named.patient
+        if not case.own.patient.isdecimal():  # the program's patient 17 need not be the hospital's
+            names[patient].add(case.own.patient)
+        if case.declared is None:
+            scans[patient].update(case.own.files[:1])
+            continue
+        for declared in of_hospital.pop(case.declared.patient, ()):
+            names[patient].update((declared.name, declared.patient, *declared.aliases))
+            scans[patient].update(declared.scans)
+    for each in candidates:
+        aliases = (*each.aliases, *names.pop(each.patient, ()))
+        yield replace(each, aliases=aliases, scans=tuple(scans.pop(each.patient, ())))
 
 
 def are_positions(patients: Sequence[str]) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from fedward.declarations import Declarations
-from fedward.given_cases import GivenCase, groups_of, recognise
+from fedward.given_cases import GivenCase, groups_of, recognise, with_all_names
 from fedward.job_file import Job
 from fedward.withdrawals import check_enforced, match_withdrawals
 from fedward_protocol.datasets.cohort import Part
@@ -141,7 +141,8 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
             candidates[each.named] = replace(
                 each.named, part=part, is_listed_for_test=is_listed, is_held_out=is_held_out
             )
-    placed = dict(zip(candidates, enrolment.place(list(candidates.values()), withdrawals), strict=True))
+    searchable = list(with_all_names(candidates.values(), given, declarations))
+    placed = dict(zip(candidates, enrolment.place(searchable, withdrawals), strict=True))
     if set(placed.values()) == {"unused"}:
         detail = (
             "federation.split() got no case of the job's cohort: their patients have opted out, or they were added or "

@@ -53,9 +53,9 @@ def files_naming(root, pattern):
     return found
 
 
-def fedward(root, *arguments):
+def fedward(root, *arguments, code=0):
     done = subprocess.run(arguments, cwd=root, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
 
 
@@ -113,7 +113,7 @@ def test_the_hospital_can_ask_which_jobs_used_a_patient(study):
     out = study[0].out
     ask = (*FEDWARD, "audit", "patient", f"--from={out}")
     assert "1 case for training; has opted out since" in fedward(out, *ask, f"patient-{LEAVING}")
-    assert "no job's cohort has this patient" in fedward(out, *ask, "patient-59")
+    assert "this name is unknown" in fedward(out, *ask, "patient-59", code=1)
 
 
 def test_the_export_summarises_the_run(study, tmp_path):

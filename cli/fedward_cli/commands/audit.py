@@ -149,7 +149,7 @@ def _show_problems(problems: Sequence[str]) -> None:
 
 @audit.command()
 def patient(
-    name: Annotated[str, typer.Argument(help="The patient or one of their cases, as the data set names them.")],
+    name: Annotated[str, typer.Argument(help="The patient, or one of their cases or scans, as in an opt-out.")],
     namespace: Namespace = None,
     source: Annotated[
         Path | None,
@@ -171,7 +171,7 @@ def patient(
 ) -> None:
     """List the jobs and models that have used a patient, and the copies that Fedward holds of their data.
 
-    With --erase, the exit code is 1 if the patient is unknown, or a copy may be left.
+    The exit code is 1 if the name is unknown, or if --erase may have left a copy.
     """
     from fedward_cli.study import patients
 
@@ -186,5 +186,5 @@ def patient(
         answer = patients.search_hospital(name, namespace, erase=erase, only=only or ())
     patients.search_imports(name, imports, answer, erase=erase, is_partial=bool(only))
     typer.echo("\n".join(answer.text(is_erased=erase)))
-    if erase and (answer.obstacles or not answer.is_known):
+    if not answer.is_known or (erase and answer.obstacles):
         raise typer.Exit(FAILED)

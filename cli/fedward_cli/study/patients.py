@@ -5,6 +5,7 @@ The patient's name is not sent to the cluster.
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
@@ -28,15 +29,25 @@ from fedward_imaging.importing.report import CannotImportError
 from fedward_imaging.importing.state import PSEUDONYM, default_state, open_records
 from fedward_node.gateway.records import uses_of
 from fedward_node.gateway.storage.cohorts import CohortStore
-from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
+from fedward_protocol.datasets.cohort import PatientUse, key_id
+from fedward_protocol.datasets.cohort_names import NameQuery
+from fedward_protocol.datasets.cohort_search import Person
 from fedward_protocol.datasets.erasure import Cause, Content
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
-from fedward_protocol.datasets.pools import pooled_folders, pooled_name
+from fedward_protocol.datasets.opt_outs import names_in_line
+from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.files import digest_file
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.stripped_copies import original_digest
 
-_CAVEAT = "Spell the name exactly as in the data set. Jobs without a cohort may have used the patient too."
+_CAVEAT = "Jobs without a cohort may have used the patient too."
+_UNKNOWN = "this name is unknown"
+_ABOUT_UNKNOWN = (
+    "An unknown name does not show that the patient was never used. Try the name of each of their cases, exactly as "
+    "the data set had it when the jobs began."
+)
+_AMBIGUOUS = "several patients have this name; give the name or the file of one case instead"
 _CACHES = (
     "Everybody who has opened the data set with fedward may have thumbnails in ~/.cache/fedward/checked. To erase "
     "those, each runs `fedward data check` after the opt-out, or deletes that folder."
@@ -52,7 +63,7 @@ class Answer:
     """The result of a search for a patient: the jobs that used them, and the copies of their data.
 
     Attributes:
-        is_known: a job has used the patient, or a file names the patient.
+        is_known: a job's cohort has the patient, or a file names the patient.
         obstacles: why an erasure is not, or would not be, complete.
     """
 
@@ -68,16 +79,24 @@ class Answer:
         """
         uses = [PatientUse.model_validate(each) for each in found["uses"]]
         described = [_describe(use, found.get("stripped", {})) for use in uses]
-        self.lines += [prefix + line for line in described or ["no job's cohort has this patient"]]
+        is_known = bool(uses or found.get("known"))
+        otherwise = "the jobs that know this name have left the patient out" if is_known else _UNKNOWN
+        self.lines += [prefix + line for line in described or [otherwise]]
         self.lines += [f"{prefix}{job} continues a model that they trained" for job in found.get("continued", ())]
-        self.is_known |= bool(uses)
         self.lines += [
             f"{prefix}{each['job']} on {each['dataset']} may have used them; its cohort was lost in a restore"
             for each in found.get("lost", ())
         ]
+        self.is_known |= is_known
         if set(found["keys"]) - {key_id(key)}:
             self.obstacles.append("some cohorts were fixed with an earlier key, and cannot be searched without it")
         return uses
+
+    def add_ambiguity(self, places: Collection[str], *, erase: bool) -> None:
+        """Warn of the sites or data sets in which several patients have the name, or refuse an erasure there."""
+        if places and erase:
+            raise InputError(f"{min(places)}: nothing was erased, because {_AMBIGUOUS}")
+        self.obstacles += [f"{place}: {_AMBIGUOUS}" for place in sorted(places)]
 
     def add_copies(self, copies: Iterable[str], *, are_erased: bool) -> None:
         for copy in copies:
@@ -92,7 +111,9 @@ class Answer:
     def text(self, *, is_erased: bool) -> list[str]:
         """Return the lines to print: what the search found, its warnings, and what the user has to do next."""
         lines = [*self.lines, *(f"warning: {each}" for each in self.obstacles)]
-        if self.is_known and not (self.has_copies or self.obstacles):
+        if not self.is_known:
+            lines.append(_ABOUT_UNKNOWN)
+        elif not (self.has_copies or self.obstacles):
             lines.append("No copy of their name, scans, labels or scores was found.")
         if is_erased:
             lines += _AFTER_ERASURE if self.is_known or self.has_copies else ["Nothing was erased."]
@@ -114,11 +135,15 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     answer = Answer()
     if doubt := gateway.doubt_about_records(namespace):
         answer.obstacles.append(doubt)
-    uses = answer.add_uses(gateway.ask(namespace, "patient", pseudonym(key, name)), key)
+    query = NameQuery.of(key, name)
+    spellings = f"{query.model_dump_json()}\n"
+    of_cohorts = gateway.ask(namespace, "patient", query.exact, given=spellings)
+    uses = answer.add_uses(of_cohorts, key)
+    answer.add_ambiguity([each for each in of_cohorts.get("ambiguous", ()) if not only or each in only], erase=erase)
 
     def ask_for_copies(*options: str) -> Any:
         chosen = [f"--dataset={each}" for each in only]
-        return gateway.ask(namespace, "copies", pseudonym(key, name), *chosen, *options, given=f"{key.hex()}\n")
+        return gateway.ask(namespace, "copies", query.exact, *chosen, *options, given=f"{key.hex()}\n{spellings}")
 
     try:
         found = ask_for_copies()
@@ -232,6 +257,7 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
             locks.enter_context(locked(run))
         places = [place for run in runs for place in _places(run, name, only)]
         _check_choice({place.home for place in places if place.has_patient}, only, "site", erase=erase)
+        answer.add_ambiguity({place.home for place in places if place.is_ambiguous}, erase=erase)
         for place in places:
             if place.has_patient or place.run is top:
                 place.add_to(answer, top.out, erase=erase)
@@ -242,7 +268,7 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
             answer.lines += _stripped_model(run)
     _add_earlier_runs(answer, runs[0], name)
     if not answer.lines:
-        answer.lines.append("no job's cohort has this patient")
+        answer.lines.append(_UNKNOWN)
     for site in sorted({place.home for place in places if place.has_patient}):
         if (copy := top.out / SIMULATED_SITES / site).is_dir() and not top.plan.exists():
             answer.obstacles.append(f"{copy} has copies of their scans, which are not erased; delete them")
@@ -256,15 +282,20 @@ class _Place:
         home: the site whose patient is meant. It differs from `site` if that has the pooled data of several.
     """
 
-    def __init__(self, run: Folder, site: str, home: str, name: str) -> None:
+    def __init__(self, run: Folder, site: str, home: str, query: NameQuery) -> None:
         self.run = run
         self.site = site
         self.home = home
         self._key = key_file(run).read_bytes()
-        self._patient = pseudonym(self._key, name)
         self._files = SiteFiles(run, site)
-        self.uses = uses_of(run.gateway(site), self._patient)
-        self._held = self._files.copies_of({self._patient})
+        self.uses = uses_of(run.gateway(site), query.exact, query)
+        plan = run.read_plan()
+        store = CohortStore(run.gateway(site))
+        members = store.cohort(plan.job.uid).members
+        person = store.find(query).get(plan.data.dataset, Person())
+        self.is_ambiguous = person.is_ambiguous(members)
+        self._marks = person.marks(members, query)
+        self._held = self._files.copies_of(self._marks)
         self.has_patient = bool(self._held or self.uses["uses"])
 
     def add_to(self, answer: Answer, top: Path, *, erase: bool) -> None:
@@ -272,7 +303,7 @@ class _Place:
         where = "" if self.run.out == top else f" in {self.run.out.relative_to(top)}"
         answer.add_uses(self.uses, self._key, f"{self.home}{where}: ")
         # Searched again, because an erasure at another site may have changed a log that they share.
-        copies = self._files.copies_of({self._patient}) if erase and self._held else self._held
+        copies = self._files.copies_of(self._marks) if erase and self._held else self._held
         try:
             self._files.erase(copies if erase else (), Cause.REQUEST)
         except RefusedError as refused:
@@ -306,13 +337,14 @@ def _add_local_records(answer: Answer, top: Folder, places: Collection[_Place], 
 def _places(run: Folder, name: str, only: Collection[str]) -> Iterator[_Place]:
     """Search each site of a run. A site with pooled data is searched once for each site whose patients it has."""
     data = data_folders_of(run)
+    key = key_file(run).read_bytes()
     for site in run.read_plan().sites:
         try:
             pooled = pooled_folders(data[site]) if site in data else {}
         except RefusedError as refused:
             raise InputError(f"{site}: {refused.detail}") from refused
-        names = {home: pooled_name(home, name) for home in pooled} or {site: name}
-        yield from (_Place(run, site, home, own) for home, own in names.items() if not only or home in only)
+        queries = {home: NameQuery.of(key, name, home) for home in pooled} or {site: NameQuery.of(key, name)}
+        yield from (_Place(run, site, home, own) for home, own in queries.items() if not only or home in only)
 
 
 def import_states(given: Path | None) -> list[Path]:
@@ -332,8 +364,9 @@ def search_imports(name: str, folders: Collection[Path], answer: Answer, *, eras
 
     `is_partial` means that the patient withdraws from only some data sets.
     """
-    patient = name.partition("_")[0]
-    if not PSEUDONYM.fullmatch(patient):
+    words = re.split(r"[\W_]+", caseless(names_in_line(name)[-1]))
+    patient = next(filter(PSEUDONYM.fullmatch, reversed(words)), None)
+    if patient is None:
         return
     obstacles = len(answer.obstacles)
     holders = {folder: lines for folder in folders if (lines := _in_import(folder, patient, answer, erase=False))}
@@ -379,9 +412,10 @@ def _add_earlier_runs(answer: Answer, folder: Folder, name: str) -> None:
             continue
         plan = run.read_plan()
         unsearched.pop(plan.job.uid, None)
-        patient = pseudonym(key_file(run).read_bytes(), name)
+        query = NameQuery.of(key_file(run).read_bytes(), name)
         for site in plan.sites:
-            uses = CohortStore(run.gateway(site)).uses({patient})
+            store = CohortStore(run.gateway(site))
+            uses = store.uses_of(store.find(query))
             for part in sorted({use.part for use in uses if use.record.job == plan.job}):
                 role = "trained" if part == "training" and plan.rounds.count else "did not train"
                 answer.is_known = True

@@ -118,6 +118,7 @@ class Case:
         has_short_list: the case lists fewer files than there are channels, so the missing channel is not known.
         grid_channel: the channel onto whose grid the other files are resampled; "" if they must share a grid.
         table_patient: the patient's name in a table beside the masks, even if `patient` does not follow that table.
+        declared_patient: the patient's name before another declaration joined them with others, if one has.
     """
 
     name: str
@@ -139,6 +140,7 @@ class Case:
     has_short_list: bool = False
     grid_channel: str = ""
     table_patient: str | None = field(default=None, compare=False)
+    declared_patient: str | None = field(default=None, compare=False)
 
     @property
     def is_labelled(self) -> bool:

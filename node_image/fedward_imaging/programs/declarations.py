@@ -121,4 +121,6 @@ def _declared(found: DeclaredCase) -> Declared:
         part=None if found.split is None else cast("Part", found.split or "unused"),
         is_excluded=found.exclusion in (Exclusion.OPTED_OUT, Exclusion.SET_ASIDE),
         files=case.files,
+        aliases=tuple(filter(None, (case.patient, case.table_patient, *case.aliases))),
+        scans=case.image_files,
     )

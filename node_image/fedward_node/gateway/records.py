@@ -17,21 +17,30 @@ from fedward_node.gateway.integrity.policies import Policies
 from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_node.gateway.storage.erasure import Holdings, PendingRecords, RequestedErasures, StoredJob
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
+from fedward_protocol.datasets.cohort_names import NameQuery
+from fedward_protocol.datasets.cohort_search import Person
 from fedward_protocol.datasets.erasure import Cause, Selection, erased_record
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
 from fedward_protocol.stripped_copies import digests_of_copies
 
 
-def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
+def uses_of(state: Path, pseudonym: str, query: NameQuery | None = None) -> dict[str, Any]:
     """Return the jobs and splits that have used a patient, and the jobs that continued a model trained on the patient.
 
     Under "stripped", the result also has the digests of the site's model copies from which statistics were removed.
-    Under "keys", it has the ids of the keys from which the cohorts' pseudonyms were derived.
+    Under "keys", it has the ids of the keys from which the cohorts' pseudonyms were derived. "known" lists the data
+    sets whose cohorts have the name, and "ambiguous" those in which several patients have it.
+
+    Without the `query` for all spellings of the name, only the one that has the `pseudonym` is searched.
     """
     store = CohortStore(state)
     records = store.records()
-    uses = list(store.uses({pseudonym}))
+    people = store.find(query or NameQuery.exactly(pseudonym))
+    uses = list(store.uses_of(people))
+    ambiguous = {
+        each.dataset for each in records if people[each.dataset].is_ambiguous(store.cohort(each.job.uid).members)
+    }
     trained = {use.record.job.uid for use in uses if use.part == "training"}
     heirs = [each.job for each in records if each.job.uid not in trained and trained.intersection(each.continues)]
     return {
@@ -41,6 +50,8 @@ def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
         "continued": [f"{job.namespace}/{job.name}" for job in heirs],
         "stripped": digests_of_copies(state / "models"),
         "keys": sorted({store.cohort(record.job.uid).key for record in records} - {""}),
+        "known": sorted(dataset for dataset, person in people.items() if person.cases),
+        "ambiguous": sorted(ambiguous),
     }
 
 
@@ -54,6 +65,7 @@ def copies_of(
     by: str = "",
     datasets: Collection[str] = (),
     other_jobs: Sequence[StoredJob] = (),
+    query: NameQuery | None = None,
 ) -> dict[str, Any]:
     """Find, and optionally erase, the stored copies of a patient's data.
 
@@ -70,19 +82,19 @@ def copies_of(
         by: who has asked for the erasure, for the record.
         datasets: the data sets to search; all if empty.
         other_jobs: the jobs of `volumes` of which the gateway may have neither a cohort nor a model.
+        query: all spellings of the name, which are then searched in place of `pseudonym`.
     """
     store, holdings = CohortStore(state), Holdings(state)
-    patients = store.patients_with({pseudonym})
+    query = query or NameQuery.exactly(pseudonym)
+    people = store.find(query)
     found = []
     holders = {}
     by_uid = {each.job.uid: each for each in (*other_jobs, *holdings.jobs())}
     jobs = [each for each in by_uid.values() if not datasets or each.dataset in datasets]
     for stored in jobs:
         cohort = store.cohort(stored.job.uid)
-        in_dataset = {each for job in jobs if job.dataset == stored.dataset for each in patients.get(job.job.uid, ())}
-        # In a job without this patient, a case of that name is somebody else's.
-        only_cases = {each.case for each in cohort.members}.difference(patients.get(stored.job.uid, ()))
-        selection = Selection(key, cohort, (in_dataset or {pseudonym}) - only_cases)
+        person = people.get(stored.dataset, Person())
+        selection = Selection(key, cohort, person.marks(cohort.members, query))
         copies = list(holdings.of_patients(stored, selection))
         found += [(str(copy.path.relative_to(state)), copy.content) for copy in copies]
         if copies or selection.patients:
@@ -96,6 +108,12 @@ def copies_of(
         "cohorts": {uid: each.dataset for uid, each in by_uid.items() if store.cohort(uid).members},
         "unreadable": list_models(state / "models").unreadable,
     }
+
+
+def _read_query() -> NameQuery | None:
+    """Read the next line of standard input. The query comes this way because a gateway up to 0.8 ignores it there."""
+    line = "" if sys.stdin.isatty() else sys.stdin.readline().strip()
+    return NameQuery.model_validate_json(line) if line else None
 
 
 def _other_job(text: str) -> StoredJob:
@@ -150,7 +168,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     losses.add_argument("same_patients", nargs="*", help="the data sets that share its budgets")
     chosen = parser.parse_args(arguments)
     if chosen.question == "patient":
-        json.dump(uses_of(chosen.state, chosen.pseudonym), sys.stdout)
+        json.dump(uses_of(chosen.state, chosen.pseudonym, _read_query()), sys.stdout)
     elif chosen.question == "copies":
         key = bytes.fromhex(sys.stdin.readline())
         found = copies_of(
@@ -162,6 +180,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             by=chosen.by,
             datasets=chosen.dataset,
             other_jobs=chosen.job,
+            query=_read_query(),
         )
         json.dump(found, sys.stdout)
     elif chosen.question == "erased-record":

@@ -15,8 +15,8 @@ import grpc
 
 from fedward_node.trainer.erasure import copies_at_rest, copies_of_results
 from fedward_node.trainer.session import GatewayClient
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id, pseudonym
-from fedward_protocol.datasets.enrolment import CohortFolder
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
+from fedward_protocol.datasets.enrolment import CohortFolder, listed_patients
 from fedward_protocol.datasets.erasure import Selection
 from fedward_protocol.datasets.opt_outs import OptOuts, read_opt_outs
 from fedward_protocol.files import write_file
@@ -123,8 +123,8 @@ class CohortKeeper:
         await self.report(token)
         key, cohort = self._folder.key.read_bytes(), self._folder.read_fixed()
         # If all scans are deleted, the program ends before it reads the opt-outs.
-        listed = {pseudonym(key, line.name) for line in self._opt_outs.lines}
-        if patients := cohort.patients_with(listed | cohort.departed()):
+        listed = listed_patients(self._data, key, cohort.members, self._opt_outs.lines)
+        if patients := cohort.departed().union(*listed.values()):
             for copy in copies_at_rest(self._state, Selection(key, cohort, patients)):
                 await asyncio.to_thread(copy.erase)
 

@@ -50,6 +50,8 @@ class Member:
         image: the fingerprint of the case's scans at the job's start; empty if unknown or erased.
         label: the fingerprint of the case's labels at the job's start; empty if unknown or erased.
         has_left: the patient has opted out since the job's start. That is never undone.
+        patient_names: further names and spellings of the patient; see `cohort_names`. Cohorts up to 0.8 have none.
+        case_names: the same for the case, its scans and their folder.
     """
 
     case: Pseudonym
@@ -58,6 +60,8 @@ class Member:
     image: Pseudonym = ""
     label: Pseudonym = ""
     has_left: bool = False
+    patient_names: tuple[Pseudonym, ...] = ()
+    case_names: tuple[Pseudonym, ...] = ()
 
     def without_fingerprints(self) -> Member:
         """Return the member without the hashes of its scans and labels, which reveal its class to a key holder."""
@@ -109,7 +113,7 @@ class Cohort:
 
     def digest(self) -> str:
         """Return the SHA-256 of the key's ID and the members. It changes when a patient opts out."""
-        return hashlib.sha256(Cohort(self.key, self.members).to_json()).hexdigest()
+        return hashlib.sha256(Cohort(self.key, self.members).without_other_names().to_json()).hexdigest()
 
     def cases(self, part: Part) -> int:
         return sum(member.part == part and not member.has_left for member in self.members)
@@ -135,11 +139,15 @@ class Cohort:
         members = (each.without_fingerprints() if each.patient in patients else each for each in self.members)
         return replace(self, members=tuple(members))
 
+    def without_other_names(self) -> Cohort:
+        """Return the cohort with one name for each case and patient, as a program of a release up to 0.8 reports it."""
+        return replace(self, members=tuple(replace(each, patient_names=(), case_names=()) for each in self.members))
+
     def follows(self, before: Cohort) -> bool:
         """Return whether this cohort has the same members and split as `before`, except for further opt-outs."""
         if self.key != before.key or len(self.members) != len(before.members):
             return False
-        pairs = zip(self.members, before.members, strict=True)
+        pairs = zip(self.without_other_names().members, before.without_other_names().members, strict=True)
         bare = ((now.without_fingerprints(), then.without_fingerprints()) for now, then in pairs)
         return all(now in (then, replace(then, has_left=True)) for now, then in bare)
 

@@ -13,10 +13,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_protocol.datasets.cohort import USED_PARTS, Changes, Cohort, Member, Part, key_id, pseudonym
-from fedward_protocol.datasets.name_index import Named
-from fedward_protocol.datasets.opt_out_matching import LineMatch, Matches, match_lines
-from fedward_protocol.datasets.opt_outs import Line, read_opt_outs
+from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Changes, Cohort, Member, Part, key_id, pseudonym
+from fedward_protocol.datasets.cohort_names import NameQuery, other_names
+from fedward_protocol.datasets.cohort_search import CohortIndex
+from fedward_protocol.datasets.name_index import Named, plain_path
+from fedward_protocol.datasets.opt_out_matching import LineMatch, Matches, match_lines, without_ending
+from fedward_protocol.datasets.opt_outs import Line, names_in_line, read_opt_outs
+from fedward_protocol.datasets.pools import is_pool, unpooled_name
 from fedward_protocol.files import write_file
 
 VARIABLE = "FEDWARD_COHORTS"
@@ -76,6 +79,8 @@ class Candidate:
         is_listed_for_test: the hospital has listed the patient for the test.
         is_held_out: the data set's own split keeps the case from training.
         table_patient: the patient's name in a table, which an opt-out can use in place of `patient`.
+        scans: those of the `files` that are no masks. The cohort can be searched for their names.
+        declared_patient: the patient's name before they were joined with another, which an opt-out can use too.
     """
 
     name: str
@@ -90,11 +95,13 @@ class Candidate:
     is_listed_for_test: bool = False
     is_held_out: bool = False
     table_patient: str | None = None
+    scans: tuple[Path, ...] = ()
+    declared_patient: str | None = None
 
     def named(self, root: Path) -> Named:
         """Return the names that opt-outs are matched with. Paths are relative to `root`."""
         files = [Path(os.path.relpath(path, root)).as_posix() for path in self.files]
-        patients = [self.patient, self.table_patient] if self.table_patient else [self.patient]
+        patients = [self.patient, *filter(None, (self.table_patient, self.declared_patient))]
         return Named([self.name, *filter(None, self.aliases)], patients, files)
 
 
@@ -156,8 +163,9 @@ class Enrolment:
 
     def lines_without_patient(self, matches: Matches) -> list[Line]:
         """Return the opt-out lines that name neither a present case nor a cohort member whose files were deleted."""
-        known = {mark for member in self._fixed().members for mark in (member.case, member.patient)}
-        return [each.line for each in matches.verdicts if each.fits_no_case and known.isdisjoint(self._deleted(each))]
+        lines = [each.line for each in matches.verdicts if each.fits_no_case]
+        listed = listed_patients(self._root, self._key, self._fixed().members, lines)
+        return [line for line in lines if not listed[line]]
 
     def place(self, candidates: Sequence[Candidate], matches: Matches | None = None) -> list[Part]:
         """Return each case's split (training, validation, test or unused), and report the cohort to the trainer agent.
@@ -186,7 +194,10 @@ class Enrolment:
 
     def _report(self, found: Cohort) -> None:
         if self._folder is not None and os.environ.get("RANK", "0") == "0":
-            write_file(self._folder.found, found.to_json())
+            text = found.to_json()
+            if len(text) > MOST_NBYTES:  # the job can still run, and its patients are found by their exact names
+                text = found.without_other_names().to_json()
+            write_file(self._folder.found, text)
 
     def _report_departures(self, cohort: Cohort) -> None:
         """Write the cohort for the trainer process at once if further patients have left it by opting out.
@@ -215,18 +226,17 @@ class Enrolment:
         patients = self.matches.excluded
         return [each.patient in patients for each in candidates]
 
-    def _deleted(self, verdict: LineMatch) -> set[str]:
-        """Return the pseudonyms of an opt-out line's text if it names no present case, and otherwise an empty set.
-
-        They identify the cohort member whom the line means if that patient's files have already been deleted.
-        """
-        return set(map(self._pseudonym, (verdict.line.text, verdict.line.name))) if verdict.fits_no_case else set()
+    def _deleted(self, members: Sequence[Member]) -> dict[Line, set[str]]:
+        """Return the cohort's patients whom each opt-out line means that fits no case, as after deleting its files."""
+        lines = [each.line for each in self.matches.verdicts if each.fits_no_case]
+        return listed_patients(self._root, self._key, members, lines)
 
     def _unsettled(self, members: Sequence[Member]) -> tuple[LineMatch, ...]:
         """Return the verdicts on the opt-out lines that are ambiguous or name nobody, which a person has to check."""
-        gone = {mark for member in members if member.has_left for mark in (member.case, member.patient)}
+        gone = {member.patient for member in members if member.has_left}
+        deleted = self._deleted(members)
         doubted = (each for each in self.matches.verdicts if each.doubt)
-        return tuple(each for each in doubted if each.held or gone.isdisjoint(self._deleted(each)))
+        return tuple(each for each in doubted if each.held or gone.isdisjoint(deleted.get(each.line, ())))
 
     def _match(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> list[Member | None]:
         """Return each case's cohort member, or None if it has none. Cases of one name are matched in their order."""
@@ -239,22 +249,44 @@ class Enrolment:
     def _with_departures(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> tuple[Member, ...]:
         # Leaving is never undone, so it does not apply to those who are only held back.
         patients = self.matches.leaving
-        pairs = zip(self._match(members, candidates), candidates, strict=True)
+        matched = self._match(members, candidates)
+        pairs = zip(matched, candidates, strict=True)
         leaving = {member.patient for member, case in pairs if member is not None and case.patient in patients}
-        listed = {mark for verdict in self.matches.verdicts for mark in self._deleted(verdict)}
-        leaving |= {member.patient for member in members if not listed.isdisjoint((member.case, member.patient))}
+        # A cohort has only the ends of paths. While all of a patient's files are there, these show more exactly
+        # that a line such as other/7.png is not theirs.
+        incomplete = {member.patient for member in set(members).difference(matched)}
+        for line, listed in self._deleted(members).items():
+            is_file = line.name != without_ending(plain_path(line.name).rpartition("/")[2])
+            is_exact = not listed.isdisjoint(map(self._pseudonym, (line.text, line.name)))
+            leaving |= listed & incomplete if is_file and not is_exact else listed
         return tuple(replace(member, has_left=True) if member.patient in leaving else member for member in members)
 
     def _new_members(self, candidates: Sequence[Candidate], earlier: Sequence[Member]) -> list[Member]:
-        triples = zip(candidates, self._match(self._draft, candidates), self._excluded(candidates), strict=True)
-        members = [self._member(each) for each, known, is_out in triples if known is None and not is_out]
+        searchable = self._searchable_members(candidates)
+        triples = zip(searchable, self._match(self._draft, candidates), self._excluded(candidates), strict=True)
+        members = [each for each, known, is_out in triples if known is None and not is_out]
         former = [self._member(replace(each, name=each.former_name)) for each in candidates if each.former_name]
         inherited = _earlier_parts([*members, *former], [*earlier, *self._draft])
         listed = {self._pseudonym(each.patient) for each in candidates if each.is_listed_for_test}
         if trained := {patient for patient in listed if inherited.get(patient) == "training"}:
             _log.warning("%d listed test patients are left out, because they trained an earlier model", len(trained))
             members = [replace(each, part="unused") if each.patient in trained else each for each in members]
+        if not (self._has_test or self._is_external):
+            tested = {patient for patient, part in inherited.items() if part == "test"}
+            if _has_only_tested(earlier):  # a former external site joins the training, and has no other patients
+                inherited = {patient: part for patient, part in inherited.items() if patient not in tested}
+            elif tested:
+                _log.warning("%d test patients of model.initial are left out, and stay fit for a test", len(tested))
         return [replace(member, part=self._part_after(member, inherited.get(member.patient))) for member in members]
+
+    def _searchable_members(self, candidates: Sequence[Candidate]) -> list[Member]:
+        """Return a member for each case, with its other names if the cohort is going to be stored."""
+        members = list(map(self._member, candidates))
+        if self._folder is None:
+            return members
+        cases = [replace(each, files=each.scans).named(self._root) for each in candidates]
+        names = other_names(self._key, cases, is_pool=is_pool(self._root))
+        return [own.added_to(member) for own, member in zip(names, members, strict=True)]
 
     def _member(self, case: Candidate) -> Member:
         return Member(
@@ -275,7 +307,7 @@ class Enrolment:
             return member.part
         if self._is_external:
             return "unused" if earlier == "training" else member.part
-        return member.part if earlier == "test" and not self._has_test else earlier
+        return "unused" if earlier == "test" and not self._has_test else earlier
 
     def _parts(
         self, candidates: Sequence[Candidate], matched: Sequence[Member | None], members: Sequence[Member]
@@ -325,6 +357,29 @@ class Enrolment:
             unknown_opt_outs=len(self._unsettled(members)),
             other_split=counts["split"],
         )
+
+
+def listed_patients(root: Path, key: bytes, members: Sequence[Member], lines: Sequence[Line]) -> dict[Line, set[str]]:
+    """Return the patients of a cohort whom each line of the opt-outs in `root` means; none if it is ambiguous."""
+    listed: dict[Line, set[str]] = {line: set() for line in lines}
+    if not (members and lines):
+        return listed
+    index = CohortIndex([members])
+    has_sites = is_pool(root)
+    for line in lines:
+        # The whole line is tried first, because a name may contain a comma. But it may begin with another column.
+        written = line.text if line.name in names_in_line(line.text) else line.name
+        site, name = unpooled_name(written) if has_sites else ("", written)
+        person = index.find(NameQuery.of(key, name, site))
+        if person.cases and not person.is_ambiguous(members):
+            listed[line] = person.among(members)
+    return listed
+
+
+def _has_only_tested(earlier: Sequence[Member]) -> bool:
+    """Return whether the earlier jobs have used this data set, or else this site, for nothing but an external test."""
+    of_dataset = [each for each in earlier if each.case] or earlier
+    return all(each.part in ("test", "unused") for each in of_dataset)
 
 
 def _earlier_parts(members: Sequence[Member], earlier: Sequence[Member]) -> dict[str, Part]:

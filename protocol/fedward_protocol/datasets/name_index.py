@@ -75,23 +75,23 @@ class NameIndex:
                 self._by_patient[caseless(patient)].add(index)
                 self._by_patient_number[patient.lstrip("0")].add(index)
             for relative in map(caseless, case.files):
-                for spelling in (relative, stem_of(relative), stem_of(relative).removesuffix("_0000")):
+                for spelling in file_spellings(relative, stem_of):
                     self._by_whole_path[spelling].add(index)
-                    for end in _ends(spelling):
+                    for end in path_ends(spelling):
                         self._by_end_of_path[end].add(index)
-                for end in _ends(relative.rpartition("/")[0]):
+                for end in path_ends(relative.rpartition("/")[0]):
                     self._by_folder[end].add(index)
 
     def find(self, cell: str, *, is_patient: bool = False) -> set[int]:
         """Return the positions of the cases that a table's cell refers to, by the most exact rule that finds any."""
-        path = _path_in(cell)
+        path = plain_path(caseless(cell))
         if not path:
             return set()
         lookups = [(self._by_patient, caseless(cell))] if is_patient else []
         for spelling in (path, self._stem_of(path)):
             lookups += [(self._by_name, spelling), (self._by_whole_path, spelling), (self._by_end_of_path, spelling)]
             # The table may give the path that the file had on another computer.
-            lookups += [(self._by_whole_path, end) for end in _ends(spelling)]
+            lookups += [(self._by_whole_path, end) for end in path_ends(spelling)]
         lookups.append((self._by_folder, path))
         if path.isdecimal():  # a spreadsheet removes leading zeros
             lookups.append((self._by_number, path.lstrip("0")))
@@ -106,14 +106,21 @@ class NameIndex:
 
     def find_folder(self, cell: str) -> set[int]:
         """Return the cases that have a file in a folder of this name."""
-        return self._by_folder.get(_path_in(cell), set())
+        return self._by_folder.get(plain_path(caseless(cell)), set())
 
 
-def _path_in(cell: str) -> str:
-    return "/".join(part for part in re.split(r"[/\\]", caseless(cell)) if part not in ("", "."))
+def plain_path(text: str) -> str:
+    """Return a path of any operating system with single forward slashes between its parts."""
+    return "/".join(part for part in re.split(r"[/\\]", text) if part not in ("", "."))
 
 
-def _ends(path: str) -> list[str]:
+def file_spellings(path: str, stem_of: Callable[[str], str]) -> tuple[str, str, str]:
+    """Return a file's path as it is, without its ending, and also without nnU-Net's number of the first channel."""
+    stem = stem_of(path)
+    return path, stem, stem.removesuffix("_0000")
+
+
+def path_ends(path: str) -> list[str]:
     """Return the trailing parts of a path: a/b/c gives a/b/c, b/c and c."""
     parts = path.split("/")
     return ["/".join(parts[start:]) for start in range(len(parts))]

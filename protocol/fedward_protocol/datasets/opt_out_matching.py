@@ -132,7 +132,7 @@ def match_lines(lines: Sequence[Line], cases: Iterable[Named]) -> Matches:
     """Match opt-out lines with cases. The result names each patient by the first entry of `Named.patients`."""
     if not lines:
         return Matches()
-    patients = _Patients(list(cases))
+    patients = PatientIndex(list(cases))
     fits = [patients.fitting(line.text, line.role) or patients.fitting(line.name, line.role) for line in lines]
     named = {patient for found in fits if len(found) == 1 for patient in found}
     verdicts = [
@@ -143,7 +143,7 @@ def match_lines(lines: Sequence[Line], cases: Iterable[Named]) -> Matches:
     return Matches(tuple(verdicts))
 
 
-def _verdict(line: Line, found: set[str], patients: _Patients, named: set[str]) -> LineMatch:
+def _verdict(line: Line, found: set[str], patients: PatientIndex, named: set[str]) -> LineMatch:
     """Decide whether an opt-out line identifies one patient, or is ambiguous or unmatched.
 
     `found` are the patients that it matches exactly. `named` are those that any line matches uniquely. They have opted
@@ -166,12 +166,12 @@ def _verdict(line: Line, found: set[str], patients: _Patients, named: set[str]) 
     return LineMatch(line, leaving=patient, doubt=Doubt.NUMBERS if has_numbered_patients else None)
 
 
-class _Patients:
+class PatientIndex:
     """An index of a data set's patients, which finds them by an exact name or by a similar one."""
 
     def __init__(self, cases: Sequence[Named]) -> None:
         self._cases = cases
-        self._index = NameIndex(cases, _stem_of)
+        self._index = NameIndex(cases, without_ending)
         self._everybody = {case.patients[0] for case in cases}
         self._by_spelling: dict[str, set[str]] = defaultdict(set)
         self._by_number: dict[str, set[str]] = defaultdict(set)
@@ -222,7 +222,7 @@ class _Patients:
         """Return the patients whose names resemble a name that fits nobody exactly."""
         name = _DATE.sub("", written).strip()
         wholes, parts = self._similar
-        spellings = [name, *map(_stem_of, re.split(r"[/\\]", name)[-1:])]
+        spellings = [name, *map(without_ending, re.split(r"[/\\]", name)[-1:])]
         found = self.numbered(spellings[-1]) | self.mentioned(name)
         for spelling in filter(None, spellings):
             found |= self._unless_everybody(_look_up(wholes, spelling) | _look_up(parts, spelling))
@@ -240,7 +240,7 @@ class _Patients:
         wholes: dict[str, set[str]] = defaultdict(set)
         parts: dict[str, set[str]] = defaultdict(set)
         for case in self._cases:
-            in_paths = [each for path in case.files for each in _stem_of(path).split("/")]
+            in_paths = [each for path in case.files for each in without_ending(path).split("/")]
             names = {*case.names, *case.patients, *(each for each in in_paths if not SHORT_NUMBER.fullmatch(each))}
             for spelling in {each for name in names if name for each in _spellings(name)}:
                 wholes[spelling].add(case.patients[0])
@@ -262,7 +262,7 @@ def _file_of(line: Line) -> str:
     return line.file
 
 
-def _stem_of(name: str) -> str:
+def without_ending(name: str) -> str:
     """Remove a file extension of any format from a name, because a researcher's program may read other formats too."""
     return _ENDING.sub("", name)
 

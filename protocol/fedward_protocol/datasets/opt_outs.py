@@ -104,6 +104,15 @@ def read_opt_outs(root: Path, known: Iterable[Path] | None = None) -> OptOuts:
     return OptOuts(tuple(lines), tuple(files))
 
 
+def names_in_line(written: str) -> list[str]:
+    """Return the whole text and the name that would be matched if `written` were a line of the opt-outs."""
+    try:
+        lines = list(_lines(FILE, written))
+    except UnreadableOptOutsError:
+        lines = []
+    return list(dict.fromkeys([plain_cell(written), *(line.name for line in lines)]))
+
+
 def _read_lists(root: Path, known: Iterable[Path] | None) -> OptOuts:
     try:
         found = find_lists(root, is_deep=known is None, endings=TABLES)

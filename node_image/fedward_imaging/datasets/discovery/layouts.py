@@ -180,8 +180,8 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
             read, proposals = read_beside_masks(known, files, description)
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
-    folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
     folder = with_table_patients(folder, {case.name: case.table_patient for case in read.cases})
+    folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
     if Topic.PATIENTS in of_table.sources and not divided_cases(folder.cases):
         folder = replace(folder, patient_tables=tuple(table.path for table in read.tables))
     names_everyone = Topic.PATIENTS in of_table.sources and all(case.patient for case in of_table.cases)

@@ -22,7 +22,16 @@ def candidate_of(case: Case, patient: str) -> Candidate:
     It has all names of the case and its patient.
     """
     aliases = (case.patient or "", *case.aliases)
-    return Candidate(case.name, patient, "unused", aliases=aliases, files=case.files, table_patient=case.table_patient)
+    return Candidate(
+        case.name,
+        patient,
+        "unused",
+        aliases=aliases,
+        files=case.files,
+        table_patient=case.table_patient,
+        scans=case.image_files,
+        declared_patient=case.declared_patient or case.patient,
+    )
 
 
 def checked_candidate(

@@ -145,6 +145,34 @@ def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[
     ]
 
 
+def with_joined_patients(folder: Folder, names: Sequence[str | None], source: str) -> Folder:
+    """Join the patients whose cases have one patient in `source`. All others keep their names, and so their split.
+
+    `names` has the patient that the source gives each case and then each test case. If it has only one name, and gives
+    it to most cases, that is a placeholder such as "anonymous", which joins nobody.
+    """
+    links = [caseless(name) if name else None for name in names]
+    given = list(filter(None, links))
+    is_placeholder = len(set(given)) == 1 and 2 * len(given) > len(folder.cases)
+    if is_placeholder or len(set(given)) == len(given):
+        return folder
+    cases = folder.cases + folder.test_cases
+    before = group_cases(cases, None)
+    after = _join(before, links)
+    grown = {new for old, new in zip(before, after, strict=True) if old != new}
+    if not grown:
+        return folder
+    joined = tuple(
+        replace(case, patient=new, declared_patient=case.declared_patient or old, aliases=(*case.aliases, old))
+        if new in grown
+        else case
+        for case, old, new in zip(cases, before, after, strict=True)
+    )
+    followed = folder.sources.get("patients")
+    folder = replace(folder, cases=joined[: len(folder.cases)], test_cases=joined[len(folder.cases) :])
+    return folder.with_source("patients", f"{followed}, joined with those of {source}" if followed else source)
+
+
 def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
     """Warn about cases without a declared patient or, if none is declared, about names that look like visits."""
     if pattern or any(case.patient for case in cases):

@@ -1,6 +1,7 @@
 """Decide each case's patient and split when several sources give them, such as folders, tables and dataset.json.
 
-Each source makes a `Proposal`, and `resolve` follows the one with the highest `Rank`.
+Each source makes a `Proposal`, and `resolve` follows the one with the highest `Rank`. Where declarations of
+patients contradict each other, `join_patients` then keeps together what any of them has as one patient.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from enum import IntEnum, StrEnum, auto
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import TRAINING, VALIDATION, Case, Folder
-from fedward_imaging.datasets.splits.patients import with_common_patients
+from fedward_imaging.datasets.splits.patients import with_common_patients, with_joined_patients
 
 _Key = tuple[str, tuple[Path, ...]]
 
@@ -101,6 +102,19 @@ def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
         if followed := sorted({strongest.source for case in cases if (strongest := _strongest(case, own))}):
             sources[topic.value] = " and ".join(followed)
     return replace(folder, cases=tuple(cases), test_cases=tuple(map(settle, folder.test_cases)), sources=sources)
+
+
+def join_patients(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
+    """Give cases one patient if any declaration does. Folders and studies are guesses, which a declaration overrules.
+
+    Taking two people for one costs a little data. Taking one for two tests the model on a patient who trained it, and
+    makes `minCases` and ε count scans.
+    """
+    cases = folder.cases + folder.test_cases
+    for proposal in proposals:
+        if proposal.topic is Topic.PATIENTS and proposal.rank > Rank.FOLDER:
+            folder = with_joined_patients(folder, [_value(case, [proposal]) for case in cases], proposal.source)
+    return with_joined_patients(folder, [case.table_patient for case in cases], "a table")
 
 
 def proposed_splits(cases: Sequence[Case], proposals: Sequence[Proposal]) -> list[str | None]:

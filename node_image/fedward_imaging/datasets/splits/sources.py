@@ -27,6 +27,7 @@ from fedward_imaging.datasets.splits.proposals import (
     Proposal,
     Rank,
     Topic,
+    join_patients,
     proposals_in,
     propose,
     proposed_splits,
@@ -93,7 +94,7 @@ def settle(
     if not is_described:
         splits = zip(folder.cases, splits_of_folders(root, folder.cases), strict=True)
         guessed += propose(Topic.SPLIT, Rank.FOLDER, "the folders", [(case, split) for case, split in splits if split])
-    folder = resolve(folder, [*proposals, *guessed])
+    folder = join_patients(resolve(folder, [*proposals, *guessed]), proposals)
     if description.has_distinct_patients:
         folder = with_distinct_patients(folder, DESCRIPTION)
     is_warned = any(each.code == NoticeCode.SAME_PATIENT_SUSPECTED for each in notices)

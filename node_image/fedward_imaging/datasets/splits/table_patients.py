@@ -1,7 +1,4 @@
-"""Account for the patients of a table where a segmentation takes its patients from another source.
-
-The two are not joined, because dataset.json is also how a site overrules a column with placeholders.
-"""
+"""Account for the patients of a table where a data set takes its patients' names from another source."""
 
 from __future__ import annotations
 
@@ -16,19 +13,18 @@ from fedward_protocol.datasets.notices import NoticeCode
 
 
 def with_table_patients(folder: Folder, patients: Mapping[str, str | None]) -> Folder:
-    """Record the `patients` that a table gives the cases, by the cases' names. This does not change the split."""
+    """Record the `patients` that a table gives the cases, by the cases' names, for `join_patients` and opt-outs."""
     cases = (replace(case, table_patient=name) if (name := patients.get(case.name)) else case for case in folder.cases)
     return replace(folder, cases=tuple(cases))
 
 
 def with_warning_of_divided_patients(folder: Folder) -> Folder:
-    """Add a warning if the data set's final patients divide a patient of its table."""
+    """Add a warning if a patient of the table was taken for a placeholder, and so counts as several."""
     notices = notice_about(
         divided_cases(folder.cases),
         NoticeCode.SAME_PATIENT_SUSPECTED,
-        "cases have one patient in a table, but a segmentation of this folder counts them as several",
-        "If the table is right, scores can be too high, and an opt-out can miss cases. Give every scan a row, and "
-        "remove any other patients from dataset.json. If the table is wrong, remove its column of patients.",
+        "a table gives all its cases the same patient, which is taken for a placeholder",
+        "If they are one person's, declare that in dataset.json. Otherwise remove the table's column of patients.",
     )
     return replace(folder, notices=folder.notices + notices)
 

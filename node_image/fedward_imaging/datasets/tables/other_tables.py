@@ -16,7 +16,7 @@ from fedward_imaging.datasets.splits.table_patients import with_table_patients
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
 from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_imaging.datasets.tables.table import Table
+from fedward_imaging.datasets.tables.table import Table, is_named_labels
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
 from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
 from fedward_protocol.datasets.classes import Wanted, class_name
@@ -54,7 +54,7 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
             if warned is folder:
                 warned = with_unread_table(folder, tables[0], index, refused)
             continue
-        patients = {case.name: case.patient for case in reading.cases if case.lines and "patients" in reading.columns}
+        patients = _patients_in(reading)
         names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
         if names_most and (reading.proposals or reading.notices or description.columns or "split" in reading.columns):
             gives_patients = any(each.topic is Topic.PATIENTS for each in reading.proposals)
@@ -70,7 +70,7 @@ def read_beside_classes(
 ) -> tuple[Folder, list[Proposal]]:
     """Read the patients of a classification data set from tables other than its table of classes.
 
-    Only columns that dataset.json names are used. Other columns that look like patients get a warning.
+    Only labels.csv and the columns that dataset.json names are used. Others that look like patients get a warning.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
@@ -90,6 +90,9 @@ def read_beside_classes(
             if is_declared:
                 proposals = [replace(each, rank=Rank.LABEL_TABLE) for each in reading.proposals] + proposals
                 folder = replace(folder, tables=(*folder.tables, table))
+            elif is_named_labels(table.path) and (patients := _patients_in(reading)):
+                folder = with_table_patients(folder, patients)
+                folder = replace(folder, patient_tables=(*folder.patient_tables, table.path))
             else:
                 folder = _warn(folder, reading)
         except RefusedError as refused:
@@ -132,6 +135,10 @@ def check_declared_columns(folder: Folder, description: Description) -> None:
     """Refuse a declared column of patients that is in no table that was read."""
     for role in _lacking(folder, description):
         raise invalid(f'has a "{role}Column" that no table of the scans has', "correct that name")
+
+
+def _patients_in(reading: Reading) -> dict[str, str | None]:
+    return {case.name: case.patient for case in reading.cases if case.lines and "patients" in reading.columns}
 
 
 def _lacking(folder: Folder, description: Description) -> dict[str, str]:

@@ -102,7 +102,9 @@ def column_values(root: Path, folder: Folder, data: Data, column: str) -> dict[s
 def _index(root: Path, folder: Folder, data: Data) -> RowIndex:
     pairs = zip(folder.cases, case_patients(folder, data), strict=True)
     used = [(case, patient) for case, patient in pairs if case.images and not folder.is_unclassified(case)]
-    return RowIndex(root, [replace(case, patient=patient, side=None, classes={}) for case, patient in used])
+    # Patients who were joined can each have a row of their own.
+    scans = [replace(case, patient=case.declared_patient or patient, side=None, classes={}) for case, patient in used]
+    return RowIndex(root, scans)
 
 
 def _tables(root: Path, files: Sequence[Path], names: Sequence[str]) -> tuple[list[Table], list[TableError]]:

@@ -74,7 +74,7 @@ def key_of_case(folder: Folder, case: Case, channels: Sequence[str]) -> Key | No
         return replace(volume, path=numbered[volume.path], further=further, legend=volume.legend._replace(source=None))
 
     # Every field counts, also one that is added later, except those that name a case or come from its row in a table.
-    unnamed = replace(case, name="", patient=None, table_patient=None, aliases=(), side=None)
+    unnamed = replace(case, name="", patient=None, table_patient=None, declared_patient=None, aliases=(), side=None)
     untabled = replace(unnamed, classes={}, has_other_class=False, lines=(), table=None)
     as_read = replace(
         untabled,

@@ -10,7 +10,7 @@ import fcntl
 import hashlib
 import os
 from collections import Counter
-from collections.abc import AsyncIterable, Callable, Collection, Iterator
+from collections.abc import AsyncIterable, Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
@@ -22,6 +22,8 @@ from fedward_node.gateway.scores.evaluations import Report
 from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part, PatientUse
+from fedward_protocol.datasets.cohort_names import NameQuery
+from fedward_protocol.datasets.cohort_search import CohortIndex, Person
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -81,26 +83,29 @@ class CohortStore:
         """Return when the trainer of a job with a record last called the gateway."""
         return datetime.fromtimestamp(self._path(job, "job").stat().st_mtime, UTC)
 
-    def patients_with(self, pseudonyms: Collection[str]) -> dict[str, set[str]]:
-        """Return, by job uid, the patients in the job's cohort whom these patient or case pseudonyms identify.
-
-        A pseudonym is looked up in the cohorts of all jobs on the same data set together.
-        """
+    def find(self, query: NameQuery) -> dict[str, Person]:
+        """Return whom a name means in each data set. The cohorts of all jobs on a data set are searched together."""
         records = self.records()
-        found: dict[str, set[str]] = {}
+        found = {}
         for dataset in {record.dataset for record in records}:
-            jobs = [record.job.uid for record in records if record.dataset == dataset]
-            owners = {(each.case, each.patient) for job in jobs for each in self.cohort(job).members}
-            patients = _patients_meant(pseudonyms, owners)
-            found |= {job: patients & {each.patient for each in self.cohort(job).members} for job in jobs}
+            cohorts = (self.cohort(record.job.uid).members for record in records if record.dataset == dataset)
+            found[dataset] = CohortIndex(cohorts).find(query)
         return found
+
+    def patients_with(self, pseudonyms: Collection[str]) -> dict[str, set[str]]:
+        """Return, by job uid, the patients in the job's cohort whom these patient or case pseudonyms identify."""
+        people = self.find(NameQuery.exactly(*pseudonyms))
+        return {each.job.uid: people[each.dataset].among(self.cohort(each.job.uid).members) for each in self.records()}
 
     def uses(self, pseudonyms: Collection[str]) -> Iterator[PatientUse]:
         """Yield each job and split in which a patient was used. A pseudonym may identify the patient or a case."""
-        by_job = self.patients_with(pseudonyms)
+        return self.uses_of(self.find(NameQuery.exactly(*pseudonyms)))
+
+    def uses_of(self, people: Mapping[str, Person]) -> Iterator[PatientUse]:
+        """Yield each job and split that has used the people whom `find` has returned."""
         for record in self.records():
             members = self.cohort(record.job.uid).members
-            patients = by_job.get(record.job.uid, set())
+            patients = people.get(record.dataset, Person()).among(members)
             counts = Counter((each.part, each.has_left) for each in members if each.patient in patients)
             for (part, has_left), cases in counts.items():
                 if part != "unused":
@@ -262,6 +267,7 @@ class Cohorts:
         key = ""
         for other in self._store.records():
             found = self._store.cohort(other.job.uid) if other.job.uid in record.continues else Cohort()
+            found = found.without_other_names()
             key = key or found.key
             # In another data set the same name is another patient, but the same scan is not.
             is_same_dataset = other.dataset == token.dataset
@@ -282,17 +288,6 @@ class Cohorts:
         return CohortRecord(
             job=token.job, dataset=token.dataset, fixed_at=datetime.now(UTC), continues=tuple(sorted(continues))
         )
-
-
-def _patients_meant(pseudonyms: Collection[str], owners: Collection[tuple[str, str]]) -> set[str]:
-    """Return the patients whom the pseudonyms identify; `owners` are (case, patient) pairs.
-
-    A patient's name takes precedence over a case's, because case 17 need not belong to patient 17.
-    """
-    with_own_names = {patient for case, patient in owners if case != patient}
-    meant = with_own_names.intersection(pseudonyms) or {patient for case, patient in owners if case in pseudonyms}
-    # A job that did not know the patients has taken each of their cases for one.
-    return meant | ({case for case, patient in owners if patient in meant} - with_own_names)
 
 
 def _sizes_of(cohort: Cohort) -> dict[Part, PartSize]:

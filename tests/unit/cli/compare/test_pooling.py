@@ -23,6 +23,8 @@ from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
 from fedward_node.trainer.main import EXIT_REFUSED, main
 from fedward_protocol.datasets.cohort import pseudonym
+from fedward_protocol.datasets.cohort_names import NameQuery
+from fedward_protocol.datasets.cohort_search import CohortIndex
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.pools import POOL_FILE
@@ -193,6 +195,10 @@ def test_what_a_site_excludes_later_leaves_the_pool_and_its_cohort(sites, tmp_pa
     assert read_opt_outs(pool, known.files).lines != known.lines, "a running trainer notices it"
     cohort.found.rename(cohort.fixed)
     assert cohort.read_fixed().departed() == {pseudonym(b"k" * 32, "north/Meier3")}
+    index = CohortIndex([cohort.read_fixed().members])
+    for site in ("north", "west"):
+        found = index.find(NameQuery.of(b"k" * 32, "MEIER3_A.png", site))
+        assert found.patients == {pseudonym(b"k" * 32, f"{site}/Meier3")}
 
 
 @pytest.mark.heavy

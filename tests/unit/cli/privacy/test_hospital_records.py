@@ -87,7 +87,7 @@ def test_empty_records_count_only_if_the_gateway_is_ready(pod, command, is_ready
 
     assert ("8 of your budget of 8 is left; 4 of your patients' budget of 4 is left" in shown) is is_ready
     assert ("what is left of it is not known" in shown) is not is_ready
-    for text in (shown, command("audit", "patient", "P1").out):
+    for text in (shown, command("audit", "patient", "P1", code=1).out):
         assert ("records may be incomplete" in text) is not is_ready
 
 
@@ -138,7 +138,7 @@ def test_a_patient_is_found_by_any_of_their_cases(pod, command):
     store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
     members = tuple(Member(pseudonym(KEY, case), pseudonym(KEY, "P1"), "test") for case in ("P1_a", "P1_b"))
     store.write_cohort(job.uid, Cohort(key_id(KEY), members))
-    for name in ("P1", "P1_b"):
+    for name in ("p1 ", "images/P1_b.png"):
         assert "research/liver on ct, from 2026-03-04: 2 cases for test" in command("audit", "patient", name).out
 
 
@@ -213,7 +213,7 @@ def test_an_inspections_record_is_erased_also_for_a_patient_whom_no_job_has_used
     claims = ({"metadata": {"labels": {"fedward.io/dataset": name}}} for name in ("brats", "liver"))
     answer(pod, "persistentvolumeclaims", *claims)
     (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
-    assert command("audit", "patient", "P1").out.count("held: perhaps thumbnails") == 2
+    assert command("audit", "patient", "P1", code=1).out.count("held: perhaps thumbnails") == 2
     assert not (pod / "deleted").exists()
 
     shown = command("audit", "patient", "P1", "--erase", "--only=brats", code=1).out  # the name may be misspelt
@@ -261,6 +261,18 @@ def test_a_namesake_in_another_data_set_is_not_erased(pod, command):
     (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
 
     assert "brain, liver" in command("audit", "patient", "P1", "--erase", code=2).err
-    command("audit", "patient", "P1", "--erase", "--only=liver")
+    command("audit", "patient", "p1", "--erase", "--only=liver")
 
     assert [store.cohort(job).members[0].label for job in ("uid-liver", "uid-brain")] == ["", member.label]
+
+
+@pytest.mark.heavy
+def test_a_name_of_two_patients_erases_neither(pod, command):
+    store, job = CohortStore(pod / "state"), plan_for().job
+    store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+    members = (Member(pseudonym(KEY, f"{name}_a"), pseudonym(KEY, name), "test", "a" * 16) for name in ("07", "007"))
+    cohort = Cohort(key_id(KEY), tuple(members))
+    store.write_cohort(job.uid, cohort)
+
+    assert "several patients" in command("audit", "patient", "7", "--erase", code=2).err
+    assert store.cohort(job.uid) == cohort

@@ -51,7 +51,13 @@ def test_the_declarations_of_patients_and_split_are_named(tmp_path):
 
 @pytest.mark.parametrize(
     ("in_table", "declared", "is_followed"),
-    [("AABBCC", "", True), ("ABCDEF", "", True), ("AABBCC", "XXYYZZ", True), ("AABBCC", "XYZXYZ", False)],
+    [
+        ("AABBCC", "", True),
+        ("ABCDEF", "", True),
+        ("AABBCC", "XXYYZZ", True),
+        ("AABBCC", "XYZXYZ", True),
+        ("AAAAAA", "XYZXYZ", False),
+    ],
 )
 def test_the_account_says_whether_a_segmentation_keeps_a_tables_patients_together(
     tmp_path, in_table, declared, is_followed

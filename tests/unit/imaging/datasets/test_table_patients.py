@@ -1,4 +1,4 @@
-"""A segmentation never passes over the patients of a labels.csv silently."""
+"""Cases are one patient's if any declaration says so."""
 
 import pytest
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet
@@ -6,6 +6,7 @@ from tests.unit.imaging.datasets.test_pairs import lay_out, warnings_of
 
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.survey import survey
 from fedward_protocol.tasks import SEGMENTATION
 
 FOR_MASKS = Selection(task=SEGMENTATION)
@@ -28,37 +29,36 @@ def patients(root):
 
 @pytest.mark.parametrize("layout", [nnunet, pairs])
 @pytest.mark.parametrize(
-    ("declared", "in_table", "divided"),
+    ("declared", "in_table", "joined"),
     [
-        pytest.param("XXYYZZ", "AABBCC", [], id="agreement"),
-        pytest.param("XXYYZZ", "ABCDEF", [], id="the table groups nothing"),
-        pytest.param("XXYYZZ", "ABBCDE", [1, 2], id="other groups"),
-        pytest.param("ABCDEF", "AACDEF", [0, 1], id="the same names"),
-        pytest.param("UVWXYZ", "AaCDEF", [0, 1], id="letter case"),
-        pytest.param("UVWXYZ", "AA", [0, 1], id="a short table"),
-        pytest.param("UVWXYZ", ["anonymous"] * 6, range(6), id="a placeholder"),
+        pytest.param("XXYYZZ", "AABBCC", "XXYYZZ", id="agreement"),
+        pytest.param("XXYYZZ", "ABCDEF", "XXYYZZ", id="the table groups nothing"),
+        pytest.param("XXYYZZ", "ABBCDE", "XXXXZZ", id="other groups"),
+        pytest.param("ABCDEF", "AACDEF", "AACDEF", id="the same names"),
+        pytest.param("UVWXYZ", "AaCDEF", "UUWXYZ", id="letter case"),
+        pytest.param("UVWXYZ", "AA", "UUWXYZ", id="a short table"),
+        pytest.param("", "AA", ["case0", "case0", *NAMES[2:]], id="only a short table"),
     ],
 )
-def test_dataset_json_is_followed_and_the_check_names_divided_cases(tmp_path, layout, declared, in_table, divided):
+def test_the_patients_of_dataset_json_and_a_table_are_joined(tmp_path, layout, declared, in_table, joined):
     write(tmp_path, layout, declared, in_table)
-    warning = warnings_of(tmp_path).get("SamePatientSuspected")
-    assert patients(tmp_path) == list(declared)
-    assert (list(warning.cases) if warning else []) == [NAMES[each] for each in divided]
+    assert patients(tmp_path) == list(joined)
+    assert survey(tmp_path).patients == len(set(joined))
 
 
-def test_the_check_names_the_divided_cases_of_a_table_of_cases(tmp_path):
+@pytest.mark.parametrize("layout", [nnunet, pairs])
+def test_a_placeholder_joins_nobody_but_gets_a_warning(tmp_path, layout):
+    write(tmp_path, layout, "UVWXYZ", ["anonymous"] * 6)
+    assert patients(tmp_path) == list("UVWXYZ")
+    assert list(warnings_of(tmp_path)["SamePatientSuspected"].cases) == list(NAMES)
+
+
+def test_a_table_of_cases_joins_patients(tmp_path):
     pairs(tmp_path, dict(zip(NAMES, "UVWXYZ", strict=True)))
     declare(tmp_path, caseTable="labels.csv")
     rows = "".join(f"images/case{n}.png,masks/case{n}.png,{patient}\n" for n, patient in enumerate("AACDEF"))
     (tmp_path / "labels.csv").write_text(f"image,mask,patient\n{rows}")
-    assert warnings_of(tmp_path)["SamePatientSuspected"].cases == ("case0", "case1")
-
-
-@pytest.mark.parametrize("layout", [nnunet, pairs])
-def test_a_short_table_changes_no_patient_but_gets_the_warning(tmp_path, layout):
-    write(tmp_path, layout, "", "AA")
-    assert patients(tmp_path) == list(NAMES)
-    assert warnings_of(tmp_path)["SamePatientSuspected"].cases == ("case0", "case1")
+    assert patients(tmp_path) == list("UUWXYZ")
 
 
 @pytest.mark.parametrize("layout", [nnunet, pairs])
@@ -70,7 +70,8 @@ def test_a_short_table_changes_no_patient_but_gets_the_warning(tmp_path, layout)
         ("XXYYZZ", "AA", "A", [0, 1], True),
         ("", "ABCDEF", "A", [0], True),
         ("", "AB", "A", [0], True),
-        ("UVWXYZ", "AABBCC", "A", [0, 1], False),
+        ("UVWXYZ", "AABBCC", "A", [0, 1], True),
+        ("UVWXYZ", "AABBCC", "V", [0, 1], True),
         ("112233", "223311", "patient\n2", [0, 1, 2, 3], False),
     ],
 )
@@ -80,3 +81,11 @@ def test_an_opt_out_can_use_the_name_in_the_table(tmp_path, layout, declared, in
     dataset = open_dataset(tmp_path, FOR_MASKS)
     assert [number for number, each in enumerate(dataset.declared()) if each.exclusion] == excluded
     assert [each.code for each in dataset.opt_out_notices()] == ([] if is_clear else ["OptOutUnclear"])
+
+
+def test_a_table_joins_patients_whose_classes_are_in_their_paths(tmp_path):
+    lay_out(tmp_path, "benign/a{n}.png", "malignant/b{n}.png", range(3))
+    declare(tmp_path, scanPath="{class}/{case}.png")
+    (tmp_path / "labels.csv").write_text("image,patient\na0,P1\nb1,P1\na1,P2\n")
+    found = open_dataset(tmp_path, Selection(targets={"class": ()})).declared()
+    assert [each.patient for each in found] == ["a0", "a1", "a2", "b0", "a0", "b2"]

@@ -12,6 +12,8 @@ from PIL import Image
 from tests.unit.node.trainer.own_programs import bundle_lists, federation_at
 
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
+from fedward_protocol.datasets.cohort_names import NameQuery
+from fedward_protocol.datasets.cohort_search import CohortIndex
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
@@ -81,6 +83,46 @@ def test_a_program_follows_the_declarations_and_its_cohort_has_the_hospitals_nam
     assert names_in(WAYS[way](data))["training"] == ["scan103", *NAMES[6:10]]
     found = Cohort.parse(cohort.found.read_bytes())
     assert (found.departed(), found.changes.unknown_opt_outs) == ({pseudonym(KEY, "P503")}, 0)
+
+
+def test_a_program_that_names_only_patients_is_found_by_their_scans(data, cohort):
+    federation_at(data).split(range(16), [f"P{501 + at // 2}" for at in range(16)])
+    members = Cohort.parse(cohort.found.read_bytes()).members
+    assert CohortIndex([members]).find(NameQuery.of(KEY, "Scan105.png")).among(members) == {pseudonym(KEY, "P503")}
+
+
+@pytest.mark.parametrize("way", ["cases", "paths"])
+def test_test_patients_stay_untrained_over_generations_and_can_be_tested_again(data, cohort, way):
+    (data / "split.json").unlink()
+    earlier = ()
+    splits = []
+    for seed, fraction in enumerate((0.2, None, None, 0.2)):
+        write_file(cohort.fixed, Cohort(key_id(KEY), earlier=earlier).to_json())
+        federation = federation_at(data, test_fraction=fraction, split_seed=seed)
+        splits.append(names_in(federation.cases() if way == "cases" else federation.split(files(data), NAMES)))
+        earlier += Cohort.parse(cohort.found.read_bytes()).members
+    first = splits[0]
+    assert first["test"]
+    assert splits[1:] == [first | {"test": []}, first | {"test": []}, first]
+
+
+def test_a_former_external_site_can_join_the_training(data, cohort):
+    tested = tuple(Member(pseudonym(KEY, name), pseudonym(KEY, name), "test") for name in NAMES)
+    write_file(cohort.fixed, Cohort(key_id(KEY), earlier=tested).to_json())
+    assert names_in(federation_at(data, test_fraction=None).cases()) == EXPECTED | {"test": []}
+
+
+@pytest.mark.parametrize("way", ["cases", "paths"])
+def test_a_job_that_began_with_divided_patients_keeps_its_cohort_and_scores_nobody_who_trains(data, cohort, way):
+    for name in ("split.json", "opt-out.txt"):
+        (data / name).unlink()
+    describe(data, setAside=[], patientPattern=r"(scan\d+)")
+    parts = zip(NAMES, ["training"] * 11 + ["validation"] * 3 + ["test"] * 2, strict=True)
+    begun = Cohort(key_id(KEY), tuple(Member(pseudonym(KEY, name), pseudonym(KEY, name), part) for name, part in parts))
+    write_file(cohort.fixed, begun.to_json())
+
+    assert names_in(WAYS[way](data)) == {"training": NAMES[:11], "validation": NAMES[12:14], "test": NAMES[14:]}
+    assert Cohort.parse(cohort.found.read_bytes()).members == begun.members
 
 
 def test_without_a_listed_split_both_ways_draw_the_same_patients(data):
