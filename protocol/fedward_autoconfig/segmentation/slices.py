@@ -165,7 +165,7 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
     else:
         shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
     size = show_size(shape[axis] for axis in plane)
-    reason = f"as much of a slice as the effort allows; cropped and resampled, a typical one has {size} pixels"
+    reason = f"as much of a cropped, resampled slice (about {size} pixels) as the effort allows"
     if draft.get("training.resize") and not draft.get("training.pictureSize"):
         reason = "each picture is resized to this, which has about the usual proportions and suits the effort"
     patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
