@@ -54,4 +54,6 @@ def choose_secure_sum(draft: Draft, samples: Sequence[int]) -> None:
         # The rounding of the sum grows with the weight that the cap allows, so an exponent must not raise it.
         exponent = max(1, draft.get("aggregation.weightExponent") or 1)
         least = round(_LEAST_WEIGHT_CAP ** (1 / exponent))
-        draft.choose("training.weightCap", max(least, 4 * max(samples)), reason)
+        # A study's approval fixes the cap, and a power of two seldom changes with a few more cases.
+        cap = 2 ** math.ceil(math.log2(max(least, 4 * max(samples))))
+        draft.choose("training.weightCap", cap, reason)
