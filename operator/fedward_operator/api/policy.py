@@ -464,6 +464,9 @@ class SharedDataset(Resource):
     statistics: Statistics | None = Field(None, description="The summary from which model.auto configures jobs")
 
 
+MOST_EARLIER_STATISTICS = 32
+
+
 class LastStatistics(Resource):
     """The statistics that were last renewed, and the state of the dataset at that time."""
 
@@ -479,6 +482,9 @@ class LastStatistics(Resource):
         None, max_length=32, description="The value of fedward.io/renew-statistics that sends the newer ones"
     )
     renewed_with: str | None = Field(None, max_length=32, description="The value that has sent these, if any")
+    earlier: dict[str, Count] | None = Field(
+        None, max_length=MOST_EARLIER_STATISTICS, description="Patients of the statistics before these, by digest"
+    )
 
 
 class InspectedDataset(Resource):

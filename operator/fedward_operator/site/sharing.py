@@ -10,7 +10,14 @@ import json
 from collections.abc import Mapping
 from datetime import datetime
 
-from fedward_operator.api.policy import Dataset, InspectedDataset, LastStatistics, SharedDataset, SitePolicySpec
+from fedward_operator.api.policy import (
+    MOST_EARLIER_STATISTICS,
+    Dataset,
+    InspectedDataset,
+    LastStatistics,
+    SharedDataset,
+    SitePolicySpec,
+)
 from fedward_operator.api.site import PublishedDataset
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -75,7 +82,9 @@ def hold_statistics(
         min_cases=min_cases,
         volume=volume,
     )
-    if last is None or abs(new.patients - last.patients) >= max(min_cases, FEWEST_CHANGES):
+    if last is not None:
+        new = new.model_copy(update={"earlier": _earlier_versions(last, new)})
+    if last is None or _differs_enough(new, last, max(min_cases, FEWEST_CHANGES)):
         return result.model_copy(update={"last_statistics": new})
     earlier = unpack_statistics(last.packed)
     is_known = earlier == statistics and (new.warnings or {}).items() <= (last.warnings or {}).items()
@@ -89,6 +98,41 @@ def hold_statistics(
     shared = SharedDataset(name=result.name, statistics=earlier if is_allowed else None)
     held = last.model_copy(update={"held": True, "renew_with": code})
     return result.model_copy(update={"shared": shared, "last_statistics": held})
+
+
+def _differs_enough(new: LastStatistics, last: LastStatistics, fewest: int) -> bool:
+    """Return whether at least `fewest` patients lie between new statistics and all others that the hub has."""
+    earlier = last.earlier or {}
+    if _version(new) in earlier:
+        return True  # The hub has these very statistics already.
+    now = unpack_statistics(new.packed)
+    then = unpack_statistics(last.packed)
+    if now is None or then is None:
+        return False
+    differences = [
+        new.patients - last.patients,
+        now.patients - then.patients,  # These omit a declared test, whose patients hide nobody.
+        now.cases - then.cases,  # A new declaration changes the number of patients, but nobody has come or left.
+        *(now.patients - patients for patients in earlier.values()),  # An import may have been undone.
+    ]
+    return all(abs(each) >= fewest for each in differences)
+
+
+def _earlier_versions(last: LastStatistics, new: LastStatistics) -> dict[str, int] | None:
+    """Return the numbers of patients of the statistics before `new`. Of too many, the nearest are kept."""
+    versions = (last.earlier or {}) | {_version(last): _described_patients(last)}
+    versions.pop(_version(new), None)
+    patients = _described_patients(new)
+    nearest = sorted(versions.items(), key=lambda each: abs(each[1] - patients))
+    return dict(nearest[:MOST_EARLIER_STATISTICS]) or None
+
+
+def _described_patients(statistics: LastStatistics) -> int:
+    return (unpack_statistics(statistics.packed) or statistics).patients
+
+
+def _version(statistics: LastStatistics) -> str:
+    return _digest([statistics.packed, statistics.warnings])
 
 
 def _digest(content: object) -> str:

@@ -1427,6 +1427,14 @@ spec:
                           type: string
                           description: The value that has sent these, if any
                           maxLength: 32
+                        earlier:
+                          type: object
+                          description: Patients of the statistics before these, by digest
+                          maxProperties: 32
+                          additionalProperties:
+                            type: integer
+                            minimum: 0
+                            maximum: 10000000
                     inspectedAt:
                       type: string
                       description: Time of the last inspection

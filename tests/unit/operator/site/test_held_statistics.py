@@ -30,17 +30,18 @@ class Hospital:
         self.annotations = {}
         self.now = NOW
 
-    async def inspect(self, patients, ill, min_cases=5, **settings):
+    async def inspect(self, patients, ill, min_cases=5, cases=None, tested=0, **settings):
         """Return how many ill patients the hub sees after an inspection, or None without statistics."""
         dataset = {"name": "brats", "volume": VOLUME, "share": "statistics"} | settings
         spec = policy(datasets=[dataset], privacy={"minCases": min_cases})
         item = resource("policy", spec)
         item["metadata"]["annotations"] = self.annotations
         targets = [{"name": "diagnosis", "classes": [{"name": "ill", "cases": ill}]}]
-        found = statistics(patients=patients, targets=targets) if dataset["share"] == "statistics" else None
+        measured = statistics(patients=patients, cases=cases or patients, targets=targets)
+        found = measured if dataset["share"] == "statistics" else None
         self.now += timedelta(days=1)
         basis = basis_of(spec.datasets[0], view_policy(item).inspect, min_cases)
-        caches = self._after_inspection(basis, Report(COUNTS, {"LabelMapEmpty": ill}, found, patients))
+        caches = self._after_inspection(basis, Report(COUNTS, {"LabelMapEmpty": ill}, found, patients + tested))
         caches.policies.put(stored(item | {"status": self.status}))
         clock = itertools.count(step=100).__next__
         writer = StatusWriter(self.api, kinds.SITE_POLICY, caches.policies, lambda: False, clock)
@@ -111,6 +112,21 @@ async def test_a_withdrawal_shows_under_no_other_settings(hospital, settings, is
 async def test_a_withdrawal_does_not_show_after_a_pause(hospital, pause):
     await hospital.inspect(200, ill=50, **pause)
     assert await hospital.inspect(59, ill=17) == 18
+
+
+async def test_new_test_patients_hide_no_withdrawal_because_the_statistics_omit_them(hospital):
+    assert await hospital.inspect(59, ill=17, tested=20) == 18
+
+
+async def test_joining_the_patients_of_the_same_scans_hides_no_withdrawal(hospital):
+    assert await hospital.inspect(30, ill=17, cases=59) == 18
+
+
+async def test_a_withdrawal_does_not_show_after_an_import_was_undone(hospital):
+    assert await hospital.inspect(80, ill=25) == 25
+    assert await hospital.inspect(59, ill=17) == 25
+    assert await hospital.inspect(60, ill=18) == 18
+    assert await hospital.inspect(79, ill=24) == 18
 
 
 async def test_a_higher_min_cases_sends_neither_the_change_nor_statistics_of_the_lower_one(hospital):
