@@ -48,6 +48,10 @@ _ABOUT_UNKNOWN = (
     "the data set had it when the jobs began."
 )
 _AMBIGUOUS = "several patients have this name; give the name or the file of one case instead"
+_NAMESAKE = (
+    "may have used them: it has a case of the same name under another patient. If that is the same person, repeat "
+    "this command with the patient's name in that job, or the case's"
+)
 _CACHES = (
     "Everybody who has opened the data set with fedward may have thumbnails in ~/.cache/fedward/checked. To erase "
     "those, each runs `fedward data check` after the opt-out, or deletes that folder."
@@ -87,6 +91,7 @@ class Answer:
             f"{prefix}{each['job']} on {each['dataset']} may have used them; its cohort was lost in a restore"
             for each in found.get("lost", ())
         ]
+        self.lines += [f"{prefix}{job} {_NAMESAKE}" for job in found.get("namesakes", ())]
         self.is_known |= is_known
         if set(found["keys"]) - {key_id(key)}:
             self.obstacles.append("some cohorts were fixed with an earlier key, and cannot be searched without it")

@@ -30,7 +30,8 @@ def uses_of(state: Path, pseudonym: str, query: NameQuery | None = None) -> dict
 
     Under "stripped", the result also has the digests of the site's model copies from which statistics were removed.
     Under "keys", it has the ids of the keys from which the cohorts' pseudonyms were derived. "known" lists the data
-    sets whose cohorts have the name, and "ambiguous" those in which several patients have it.
+    sets whose cohorts have the name, and "ambiguous" those in which several patients have it. "namesakes" are
+    the jobs that may have used the patient under another name.
 
     Without the `query` for all spellings of the name, only the one that has the `pseudonym` is searched.
     """
@@ -38,9 +39,14 @@ def uses_of(state: Path, pseudonym: str, query: NameQuery | None = None) -> dict
     records = store.records()
     people = store.find(query or NameQuery.exactly(pseudonym))
     uses = list(store.uses_of(people))
-    ambiguous = {
-        each.dataset for each in records if people[each.dataset].is_ambiguous(store.cohort(each.job.uid).members)
-    }
+    ambiguous = set()
+    namesakes = []
+    for record in records:
+        members = store.cohort(record.job.uid).members
+        if people[record.dataset].is_ambiguous(members):
+            ambiguous.add(record.dataset)
+        if people[record.dataset].has_namesake(members):
+            namesakes.append(f"{record.job.namespace}/{record.job.name}")
     trained = {use.record.job.uid for use in uses if use.part == "training"}
     heirs = [each.job for each in records if each.job.uid not in trained and trained.intersection(each.continues)]
     return {
@@ -52,6 +58,7 @@ def uses_of(state: Path, pseudonym: str, query: NameQuery | None = None) -> dict
         "keys": sorted({store.cohort(record.job.uid).key for record in records} - {""}),
         "known": sorted(dataset for dataset, person in people.items() if person.cases),
         "ambiguous": sorted(ambiguous),
+        "namesakes": namesakes,
     }
 
 

@@ -40,6 +40,11 @@ class Person:
         """Return whether several patients of one cohort have the searched name."""
         return len({each.patient for each in members if (each.case, each.patient) in self.fits}) > 1
 
+    def has_namesake(self, members: Sequence[Member]) -> bool:
+        """Return whether one cohort uses a case that is named like one of this person's, but under another patient."""
+        own = self.among(members)
+        return any(each.case in self.cases and each.patient not in own and each.part != "unused" for each in members)
+
     def marks(self, members: Sequence[Member], query: NameQuery) -> set[str]:
         """Return the pseudonyms whose data to erase from the files of a job, which may have no cohort."""
         # In this job, a case or a patient of such a name can be somebody else.
@@ -58,11 +63,13 @@ class CohortIndex:
         self._cases: dict[str, set[str]] = defaultdict(set)
         for members in cohorts:
             named = _named_patients(members)
+            cases = {member.case for member in members}
             for member in members:
                 entry = (member.case, member.patient)
                 for mark in member.patient_names:
                     self._by_patient[mark].add(entry)
-                for mark in (member.case, *member.case_names):
+                # The exact name of one case is no spelling of another.
+                for mark in (member.case, *(set(member.case_names) - cases)):
                     self._by_case[mark].add(entry)
                 if member.patient in named:
                     self._by_patient[member.patient].add(entry)
@@ -76,17 +83,20 @@ class CohortIndex:
         patients: set[str] = set()
         for case, patient in fits:
             patients |= {patient} if as_patient and patient in self._owners[case] else self._owners[case]
-        patients = self._with_other_names(patients)
+        patients = self._with_other_names(patients, frozenset().union(*query.patients))
         cases = {case for case, _ in fits}.union(*(self._cases[patient] for patient in patients))
         # A program that names no files has one case for each patient, under the patient's name.
         cases |= {patient for patient in patients if not self._owners[patient]}
+        if as_patient and query.exact not in patients | cases:  # 17 can be patient 0017, or somebody else's case 17
+            fits = fits | {entry for entry in self._by_case[query.exact] if entry[0] == query.exact}
         is_exact_case = not as_patient and any(case == query.exact for case, _ in fits)
         return Person(frozenset(patients), frozenset(cases), frozenset(() if is_exact_case else fits))
 
-    def _with_other_names(self, patients: set[str]) -> set[str]:
+    def _with_other_names(self, patients: set[str], spellings: frozenset[str]) -> set[str]:
         """Add the names that other jobs had for these patients, as before two declarations were joined.
 
-        A common case is not enough, because the cases may have been numbered anew between two jobs.
+        A common case is not enough, because the cases may have been numbered anew between two jobs. The other
+        name must also be recorded for the patient, or be among the `spellings` of the searched one.
         """
         found = set(patients)
         pending = list(patients)
@@ -94,6 +104,7 @@ class CohortIndex:
             patient = pending.pop()
             others = {owner for case in self._cases[patient] for owner in self._owners[case]} - found
             same = {other for other in others if self._is_called(patient, other) or self._is_called(other, patient)}
+            same |= others & spellings
             found |= same
             pending += same
         return found

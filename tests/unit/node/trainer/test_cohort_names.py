@@ -125,6 +125,26 @@ def test_cases_that_were_numbered_anew_join_no_patients(north):
     north.begin("old", [north.case("a", "P1"), north.case("b", "P2")])
     north.begin("new", [north.case("a", "P2")])
     assert north.used_cases("P1") == {"old": 1}
+    assert north.ask("P1")["namesakes"] == ["research/new"]
+
+
+@pytest.mark.parametrize("name", ["17", "0017"])
+def test_a_patient_is_found_before_and_after_a_spreadsheet_has_dropped_their_zeros(north, name):
+    north.begin("old", [north.case("a", "0017"), north.case("b", "017")], is_of_0_8=True)
+    north.begin("new", [north.case("a", "17")])
+    assert north.used_cases(name) == {"old": 1, "new": 1}
+    assert not north.ask(name)["namesakes"]
+
+
+def test_the_exact_name_of_a_case_is_not_taken_for_a_spelling_of_another_patient(north):
+    north.begin("liver", [north.case("17", "0003"), north.case("18", "0017")])
+    assert [north.ask(name)["ambiguous"] for name in ("17", "0017", "17.png")] == [["ct"], [], []]
+
+
+def test_an_erasure_spares_a_case_whose_name_has_another_letter_case(north):
+    north.begin("liver", [north.case("xq", "P1"), north.case("xQ", "P2")])
+    copies_of(north.state, KEY, pseudonym(KEY, "xq"), erase=True, query=NameQuery.of(KEY, "xq"))
+    assert [bool(each.image) for each in north.store.cohort("uid-of-liver").members] == [False, True]
 
 
 def test_a_name_of_two_patients_is_ambiguous(north):
