@@ -212,6 +212,7 @@ def ablated(folder, min_cases):
     split = load_cases([folder], plan, 1)
     cases = [*split.training, *split.validation]
     network = torch.nn.Conv3d(len(CHANNELS), 3, 1)
+    torch.nn.init.constant_(network.bias, 100)  # it marks everything, so that healthy patients are scored too
     task = SimpleNamespace(stopped=False, trains=False, progress=lambda *_, **__: None)
     scores = score_cases(network, cases, list(zip(NAMES, NAMES, strict=True)), plan, task)
     return with_ablations(scores, network, cases, plan, task, min_cases).single.values
@@ -224,6 +225,17 @@ def test_the_score_without_a_channel_does_not_describe_the_few_who_have_it(tmp_p
 
     assert ("without_t1c" in values) == is_reported
     assert "without_t2f" in values
+
+
+@pytest.mark.heavy
+def test_healthy_patients_do_not_fill_up_those_who_have_a_channel(tmp_path):
+    without_t1c(tmp_path, NAMES[3:])
+    save(tmp_path / "case_0/case_0-seg.nii.gz", np.zeros_like(liver()))
+
+    values = ablated(tmp_path, min_cases=3)
+
+    assert np.isfinite(values["dice"]).all()
+    assert ("without_t1c" in values, "without_t2f" in values) == (False, True)
 
 
 @pytest.mark.heavy
