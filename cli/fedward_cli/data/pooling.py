@@ -17,11 +17,13 @@ from pydantic import ValidationError
 from fedward_cli.errors import InputError
 from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.cases import SPLITS
+from fedward_imaging.datasets.job_cases import used_after
 from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
 from fedward_imaging.datasets.pooled import PooledDataset
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.progress import phase
+from fedward_protocol.datasets.enrolment import EarlierCases
 from fedward_protocol.datasets.pools import POOL_FILE, Pool, case_key, is_pool, pooled_name
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
@@ -61,15 +63,18 @@ class _Site:
         return [each for each in self.members if each.case not in self.unclassified]
 
 
-def members_of(sites: Mapping[str, Path], selection: Selection) -> list[Member]:
+def members_of(
+    sites: Mapping[str, Path], selection: Selection, earlier: Mapping[str, EarlierCases] | None = None
+) -> list[Member]:
     """Return every case that a job with this selection trains, validates or tests on, sorted by site and name.
 
-    The scans are checked, because copies and damaged cases affect the split.
+    The scans are checked, because copies and damaged cases affect the split. So do the `earlier` cases of each site, in
+    a job with `model.initial`.
 
     Raises:
         InputError: A site's data set cannot be used.
     """
-    return [member for site in sorted(sites) for member in _read(site, sites[site], selection).used]
+    return [member for site in sorted(sites) for member in _read(site, sites[site], selection, earlier).used]
 
 
 def moved_by_near_copies(sites: Mapping[str, Path], selection: Selection) -> list[Member]:
@@ -84,11 +89,16 @@ def moved_by_near_copies(sites: Mapping[str, Path], selection: Selection) -> lis
 
 
 def write_pool(
-    out: Path, sites: Mapping[str, Path], selection: Selection, splits: Collection[str]
+    out: Path,
+    sites: Mapping[str, Path],
+    selection: Selection,
+    splits: Collection[str],
+    earlier: Mapping[str, EarlierCases] | None = None,
 ) -> dict[str, Member]:
     """Make the folder `out` a data set with the sites' cases of `splits`, such as "test".
 
-    A pool that is already there is replaced if it differs, and otherwise left untouched.
+    A pool that is already there is replaced if it differs, and otherwise left untouched. `earlier` is as in
+    `members_of`.
 
     Returns:
         The members by the name that their cases have in the pool, such as north/case_7.
@@ -100,7 +110,7 @@ def write_pool(
     if unknown := sorted(set(splits) - set(SPLITS)):
         raise InputError(f"{listed(unknown)} is no split; choose among {listed(SPLITS)}")
     _check_destination(out, sites)
-    read = {site: _read(site, sites[site], selection) for site in sorted(sites)}
+    read = {site: _read(site, sites[site], selection, earlier) for site in sorted(sites)}
     chosen = {site: found for site, found in read.items() if any(each.split in splits for each in found.used)}
     if not chosen:
         cause = f"no site has a case for the split {' or '.join(splits)}"
@@ -149,16 +159,16 @@ def _write(path: Path, text: str) -> None:
         raise InputError(f"{path}: cannot be written ({error.strerror}); choose another folder") from error
 
 
-def _read(site: str, folder: Path, selection: Selection) -> _Site:
+def _read(site: str, folder: Path, selection: Selection, earlier: Mapping[str, EarlierCases] | None = None) -> _Site:
     if is_pool(folder):
         raise InputError(f"{site}: {folder} is a pool; name the folders of its sites instead")
     with _as_input_error(f"{site}: {folder}"), phase(f"checking {site}"):
-        return _split(site, open_dataset(folder.resolve(), selection))
+        return _split(site, open_dataset(folder.resolve(), selection), earlier.get(site) if earlier else None)
 
 
-def _split(site: str, dataset: Dataset) -> _Site:
+def _split(site: str, dataset: Dataset, earlier: EarlierCases | None) -> _Site:
     checked = dataset.check(case_reader(dataset.channels, reading_threads()))
-    used = checked.used
+    used = used_after(checked, earlier) if earlier else checked.used
     if not used:
         raise InputError(f"{site} has no usable case; for details run: fedward data check {dataset.folder.root}")
     counts = Counter(case.name for case in dataset.folder.cases)

@@ -13,11 +13,14 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.trained_model import data_folders_of
+from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.local.cohorts import earlier_runs, key_file
 from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, key_id
+from fedward_protocol.datasets.enrolment import EarlierCases
+from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import RefusedError
 
 _OTHER_DATA = "another folder"
 """A placeholder data set name, which makes a gateway match patients by their scans and not by their names."""
@@ -45,6 +48,20 @@ def adopt_cohorts(folder: Folder, plan: Plan) -> None:
                         store.write_record(record)
 
 
+def earlier_cases(weights: Path, site: str, data: Path) -> EarlierCases | None:
+    """Return the cases whose splits a site would inherit in a run from these weights; None if it has none."""
+    key = b""
+    by_job = {}
+    for run in runs_behind(weights):
+        with suppress(InputError, OSError, ValueError):  # as in `adopt_cohorts`
+            key = key or key_file(run).read_bytes()
+            for record, cohort in _cohorts_in(run, site, data, ""):
+                if cohort.key == key_id(key):
+                    by_job[record.job.uid] = cohort.as_earlier(is_same_dataset=record.dataset != _OTHER_DATA)
+    members = tuple(each for of_job in by_job.values() for each in of_job)
+    return EarlierCases(key, members) if members else None
+
+
 def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
     """Remove the scan fingerprints from the earlier jobs' patient records that `adopt_cohorts` copied.
 
@@ -60,17 +77,25 @@ def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
 def _cohorts_in(run: Folder, site: str, data: Path, dataset: str) -> Iterator[tuple[CohortRecord, Cohort]]:
     """Yield the records and cohorts of one site of an earlier run, ready to be stored in a new run.
 
-    The site is found by its data folder `data`, or else by its name.
+    The site is found by its data folder `data`, or else by a pool of that folder, or else by its name.
     """
     folders = data_folders_of(run)
     if folders.get(site) != data:
-        site = next((name for name, path in folders.items() if path == data), site)
+        pool = next((name for name, path in folders.items() if _is_pool_of(path, data)), site)
+        site = next((name for name, path in folders.items() if path == data), pool)
     store = CohortStore(run.gateway(site))
     for record in store.records():
         cohort = store.cohort(record.job.uid)
         is_same_data = folders.get(site) == data and record.dataset != _OTHER_DATA
         adopted = record.model_copy(update={"dataset": dataset if is_same_data else _OTHER_DATA})
         yield adopted, replace(cohort, members=tuple(replace(each, label="") for each in cohort.members))
+
+
+def _is_pool_of(folder: Path, data: Path) -> bool:
+    try:
+        return data in pooled_folders(folder).values()
+    except RefusedError:
+        return False
 
 
 def _without_fingerprints(cohort: Cohort) -> Cohort:

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from statistics import mode
 from typing import Any, Generic
 
 from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, T
-from fedward_imaging.datasets.opening import CheckedDataset
+from fedward_imaging.datasets.opening import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
+from fedward_protocol.datasets.enrolment import Candidate, EarlierCases
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -121,16 +122,25 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
     )
 
 
-def _members(checked: CheckedDataset[T]) -> list[Listed[T]]:
-    dataset = checked.dataset
-    declared = dataset.declared()[: len(checked.cases)]
-    candidates = [
+def used_after(checked: CheckedDataset[T], earlier: EarlierCases) -> list[PlacedCase[T]]:
+    """Return the cases that a new job would use if it continued the `earlier` ones, each with its split in that job."""
+    splits = checked.dataset.enrolment.predict(_candidates(checked), earlier)
+    return [replace(each, split=split) for each, split in zip(checked.cases, splits, strict=True) if split in SPLITS]
+
+
+def _candidates(checked: CheckedDataset[T]) -> list[Candidate]:
+    declared = checked.dataset.declared()[: len(checked.cases)]
+    return [
         checked_candidate(each.checked, each.patient, each.split, is_listed_for_test=own.split == TEST)
         for each, own in zip(checked.cases, declared, strict=True)
     ]
+
+
+def _members(checked: CheckedDataset[T]) -> list[Listed[T]]:
+    dataset = checked.dataset
     return [
         Listed(dataset.folder, each.case, each.patient, split, each.checked.kept)
-        for each, split in zip(checked.cases, dataset.enrolment.place(candidates), strict=True)
+        for each, split in zip(checked.cases, dataset.enrolment.place(_candidates(checked)), strict=True)
         if split in SPLITS and each.checked.kept is not None
     ]
 

@@ -42,6 +42,7 @@ def cautions(
     """
     warnings = contradictions(plan, earlier, capabilities) if earlier else []
     warnings += _nobody_held_out(plan, earlier.plan) if earlier else ()
+    warnings += _test_left_out(plan, earlier.plan) if earlier else ()
     if sends_profiles(plan) and capabilities.rules_out(Capability.COARSE_PROFILE):
         warnings.append(
             Advice(
@@ -98,6 +99,17 @@ def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
             f"the job of model.initial had {', '.join(differing)}, so patients who are held out at "
             f"{', '.join(shared)} may have trained it, and their scores would be too good",
             "keep its split",
+        )
+
+
+def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[str]:
+    """Yield a warning if a job trains without a test at sites that have held out test patients for `model.initial`."""
+    drops_test = earlier.data.test_fraction and not plan.data.test_fraction
+    if drops_test and plan.rounds.count and set(plan.training_sites) & set(earlier.training_sites):
+        yield Advice(
+            "this job has no test, so it leaves out the test patients of model.initial; only a site without that job's "
+            "cohort, or before version 0.9, trains on them",
+            f"to score them, set data.testFraction: {earlier.data.test_fraction}",
         )
 
 

@@ -143,6 +143,14 @@ class Cohort:
         """Return the cohort with one name for each case and patient, as a program of a release up to 0.8 reports it."""
         return replace(self, members=tuple(replace(each, patient_names=(), case_names=()) for each in self.members))
 
+    def as_earlier(self, *, is_same_dataset: bool) -> tuple[Member, ...]:
+        """Return the members for a job that continues this one.
+
+        In another data set the same name is another patient, but the same scan is not.
+        """
+        members = self.without_other_names().members
+        return members if is_same_dataset else tuple(replace(each, case="", patient="") for each in members)
+
     def follows(self, before: Cohort) -> bool:
         """Return whether this cohort has the same members and split as `before`, except for further opt-outs."""
         if self.key != before.key or len(self.members) != len(before.members):

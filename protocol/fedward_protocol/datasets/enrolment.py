@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import os
 from collections import Counter, defaultdict, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -105,6 +105,14 @@ class Candidate:
         return Named([self.name, *filter(None, self.aliases)], patients, files)
 
 
+@dataclass(frozen=True, slots=True)
+class EarlierCases:
+    """The members of the jobs whose model a job continues, and the key of their pseudonyms."""
+
+    key: bytes
+    members: tuple[Member, ...]
+
+
 class Enrolment:
     """Decides which of a data set's cases a job uses, and whether for training, validation or test.
 
@@ -180,7 +188,7 @@ class Enrolment:
         if cohort.members:
             members = self._with_departures(cohort.members, candidates)
         else:
-            self._draft += self._new_members(candidates, cohort.earlier)
+            self._draft += self._new_members(candidates, cohort.earlier, _log.warning)
             members = tuple(self._draft)
         matched = self._match(members, candidates)
         parts = self._parts(candidates, matched, members)
@@ -191,6 +199,15 @@ class Enrolment:
             _log.warning("%s. %s", objection.message, objection.remedy)
         self._report(found)
         return parts
+
+    def predict(self, candidates: Sequence[Candidate], earlier: EarlierCases) -> list[Part]:
+        """Return the splits that `place` would give in a new job that continues others. Nothing is reported."""
+        trial = Enrolment(self._root, has_test=self._has_test, is_external=self._is_external, matches=self.matches)
+        trial._key = earlier.key
+        trial._opt_outs = self._opt_outs
+        trial._match_opt_outs(candidates)
+        members = trial._new_members(candidates, earlier.members, _log.debug)
+        return trial._parts(candidates, trial._match(members, candidates), members)
 
     def _report(self, found: Cohort) -> None:
         if self._folder is not None and os.environ.get("RANK", "0") == "0":
@@ -261,7 +278,9 @@ class Enrolment:
             leaving |= listed & incomplete if is_file and not is_exact else listed
         return tuple(replace(member, has_left=True) if member.patient in leaving else member for member in members)
 
-    def _new_members(self, candidates: Sequence[Candidate], earlier: Sequence[Member]) -> list[Member]:
+    def _new_members(
+        self, candidates: Sequence[Candidate], earlier: Sequence[Member], say: Callable[[str], None]
+    ) -> list[Member]:
         searchable = self._searchable_members(candidates)
         triples = zip(searchable, self._match(self._draft, candidates), self._excluded(candidates), strict=True)
         members = [each for each, known, is_out in triples if known is None and not is_out]
@@ -269,14 +288,14 @@ class Enrolment:
         inherited = _earlier_parts([*members, *former], [*earlier, *self._draft])
         listed = {self._pseudonym(each.patient) for each in candidates if each.is_listed_for_test}
         if trained := {patient for patient in listed if inherited.get(patient) == "training"}:
-            _log.warning("%d listed test patients are left out, because they trained an earlier model", len(trained))
+            say(f"{len(trained)} listed test patients are left out, because they trained an earlier model")
             members = [replace(each, part="unused") if each.patient in trained else each for each in members]
         if not (self._has_test or self._is_external):
             tested = {patient for patient, part in inherited.items() if part == "test"}
             if _has_only_tested(earlier):  # a former external site joins the training, and has no other patients
                 inherited = {patient: part for patient, part in inherited.items() if patient not in tested}
             elif tested:
-                _log.warning("%d test patients of model.initial are left out, and stay fit for a test", len(tested))
+                say(f"{len(tested)} test patients of model.initial are left out, and stay fit for a test")
         return [replace(member, part=self._part_after(member, inherited.get(member.patient))) for member in members]
 
     def _searchable_members(self, candidates: Sequence[Candidate]) -> list[Member]:

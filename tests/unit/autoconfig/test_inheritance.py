@@ -212,3 +212,10 @@ def test_a_model_is_scored_with_its_own_windows(version, fits):
 
     assert plan.training.fit_windows is earlier.plan.training.fit_windows is fits
     assert ("training.fitWindows" in " ".join(at_an_old_site)) == bool(fits)
+
+
+def test_a_job_that_drops_the_test_says_what_becomes_of_its_patients():
+    earlier = trained(VOLUMES, data={"testFraction": 0.2})
+    (warning,) = planned(VOLUMES, earlier)[1]
+    assert "data.testFraction: 0.2" in warning
+    assert planned(VOLUMES, earlier, data={"testFraction": 0.2})[1] == []

@@ -267,11 +267,8 @@ class Cohorts:
         key = ""
         for other in self._store.records():
             found = self._store.cohort(other.job.uid) if other.job.uid in record.continues else Cohort()
-            found = found.without_other_names()
             key = key or found.key
-            # In another data set the same name is another patient, but the same scan is not.
-            is_same_dataset = other.dataset == token.dataset
-            earlier += found.members if is_same_dataset else (replace(m, case="", patient="") for m in found.members)
+            earlier += found.as_earlier(is_same_dataset=other.dataset == token.dataset)
         return Cohort(key, earlier=tuple(earlier))
 
     def _new_record(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> CohortRecord:

@@ -1,6 +1,7 @@
 """The jobs of a comparison can be planned although the sites differ, and equal fits are recognised."""
 
 import json
+from datetime import UTC, datetime
 
 import pytest
 from tests.unit.cli import runs
@@ -11,11 +12,15 @@ from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import changed_job
+from fedward_cli.local.cohorts import ensure_key, key_file
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import ALONE, Variant, choose_variants, parse_variants
 from fedward_cli.local.request import Request
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.scores import Trained
+from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
+from fedward_protocol.datasets.pools import case_key, read_pool
 
 pytestmark = pytest.mark.heavy
 
@@ -98,3 +103,43 @@ def test_the_small_site_of_the_example_fits_any_number_of_sites(tmp_path, count,
     job = Request(tmp_path / "sites", (), test_fraction=0.2).job()
     (small,) = Design(job, tmp_path / "out", lambda: plan_of(job)).trainings(choose_variants(EXAMPLE, {}, ["small"]), 1)
     assert small.variant.site == f"s{rank:02}"
+
+
+def run_with_split(out, job, split):
+    """Return the weights of a run in which every site had this split."""
+    run = Folder(out)
+    run.make()
+    plan = plan_of(job)
+    run.plan.write_bytes(plan.canonical())
+    run.attempt.write_text(json.dumps({"data": job.data_folders()}, default=str))
+    run.model.touch()
+    ensure_key(run)
+    key = key_file(run).read_bytes()
+    members = tuple(Member(pseudonym(key, name), pseudonym(key, name), part) for name, part in split.items())
+    for site in plan.sites:
+        store = CohortStore(run.gateway(site))
+        store.write_record(CohortRecord(job=plan.job, dataset=plan.data.dataset, fixed_at=datetime.now(UTC)))
+        store.write_cohort(plan.job.uid, Cohort(key_id(key), members))
+    return run.model
+
+
+@pytest.mark.parametrize("test_fraction", [0.2, None])
+def test_the_baselines_of_a_continued_job_keep_the_earlier_split(tmp_path, test_fraction):
+    for site in ("north", "south"):
+        write_site(tmp_path / "sites" / site, ["t1"])
+    split = {f"p{number}": part for number, part in enumerate(["training", "validation", "test"] * 2)}
+    job = Request(tmp_path / "sites", (), test_fraction=test_fraction).job()
+    weights = run_with_split(tmp_path / "first", job, split)
+    job = changed_job(job, [f"model.initial.file={weights}"], job.data_folders())
+    design = Design(job, tmp_path / "out", lambda: plan_of(job))
+    (pooled,) = design.trainings(choose_variants(None, {}, ["pooled"]), 1)
+    north_alone, _ = design.trainings([Variant(ALONE, ALONE)], 1)
+
+    def split_of_south(training, pool):
+        patients = read_pool(design.job_of(training).data_folders()[pool]).sites["south"].patients
+        return {each.cases[0]: each.split for each in patients}
+
+    used = {case_key(name): part for name, part in split.items() if test_fraction or part != "test"}
+    scored = "test" if test_fraction else "validation"
+    assert split_of_south(pooled, "pooled") == used
+    assert split_of_south(north_alone, "other-sites") == {case: part for case, part in used.items() if part == scored}

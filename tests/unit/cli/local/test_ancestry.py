@@ -17,6 +17,7 @@ from fedward_cli.local.erasure import erase_departed
 from fedward_cli.study.patients import in_run
 from fedward_node.gateway.storage.cohorts import Cohorts, CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
+from fedward_protocol.datasets.pools import POOL_FILE
 from fedward_protocol.plan import JobIdentity
 
 SCAN = "a" * 16
@@ -81,3 +82,12 @@ async def test_the_record_of_use_outlives_the_earlier_folder_and_its_fingerprint
 
     assert "north: default/second continues a model that they trained" in in_run("patient7", second.out)
     assert not any(SCAN in path.read_text() for path in second.out.rglob("*.json"))
+
+
+async def test_a_site_recognises_the_scans_that_trained_a_pooled_model(first, tmp_path):
+    (tmp_path / POOL_FILE).write_text(json.dumps({"sites": {"west": {"folder": "/data/west", "patients": []}}}))
+    first.attempt.write_text(json.dumps({"data": {"north": str(tmp_path)}}))
+
+    (member,) = await inherited(begin(tmp_path / "second", "west", "/data/west", first))
+
+    assert (member.part, member.image) == ("training", SCAN)
