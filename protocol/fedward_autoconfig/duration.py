@@ -77,7 +77,7 @@ def site_work(plan: Plan, site: Statistics) -> SiteWork | None:
 
 def short_deadline_warning(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
     """Yield a warning if the deadline would leave the largest site out of the rounds, even on a GPU."""
-    if plan.rounds.quorum in ("100%", len(plan.training_sites)) or not plan.rounds.count:
+    if plan.rounds.quorum == len(plan.training_sites) or not plan.rounds.count:
         return
     if trains_only_a_linear_head(plan):
         return
