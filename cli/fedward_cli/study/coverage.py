@@ -24,7 +24,11 @@ def rows(account: Account, last_day: str) -> list[Row]:
             "trained model.",
         ),
         ("Added risk", " ".join(_risks(account))),
-        ("To end it", f"Your staff run: fedward decline {account.plan.job.namespace}/{account.plan.job.name} --study"),
+        (
+            "To end it",
+            "One command stops this job and those that it covers, and deletes only this job's working copies. "
+            f"Your staff run: fedward decline {account.plan.job.namespace}/{account.plan.job.name} --study",
+        ),
     ]
 
 
@@ -51,5 +55,10 @@ def _covered(account: Account, last_day: str) -> Iterator[str]:
 
 def _risks(account: Account) -> Iterator[str]:
     yield "Each job sends its results anew, and the hub can compare them."
+    if account.sends_updates and account.sends_scores and account.held_out is None:
+        yield "Jobs can score different samples of your patients, whose difference can show one patient's score."
+    if account.guarantees:
+        yield 'The limits under "Noise" do not hold for the study.'
+        yield "Its jobs can spend the whole privacy budget of your policy, and only that budget limits them."
     if account.sends_updates and account.allowance.is_masked:
         yield "From the sums of several jobs, it could work out your hospital's own update."

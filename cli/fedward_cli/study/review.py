@@ -94,7 +94,7 @@ def review(subject: Subject) -> Review:
         "Other sites": _listed(lists["Other sites"]) or "none",
     }
     if subject.policy:
-        facts["Rules in force"] = describe_rules(subject.policy, plan.data.dataset)
+        facts["Your rules"] = describe_rules(subject.policy, plan.data.dataset)
     if placement := "; ".join(demands.placement(subject)):
         facts["Placement"] = placement
     if compared := compare(subject):

@@ -20,7 +20,9 @@ from pydantic_core import to_jsonable_python
 from fedward_operator import naming
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.site.views import SiteJobView
+from fedward_protocol.datasets.validation_sample import USUAL_FRACTIONS
 from fedward_protocol.plan import Exclude, Filter, GaussianNoise, Plan, SparseVector
+from fedward_protocol.plan.evaluation import FEWEST_CHECKED_CASES
 
 
 def _paths(section: str, names: str) -> set[str]:
@@ -117,6 +119,11 @@ def fixed_by_protection(plan: Plan, required_filters: Sequence[Filter] = ()) -> 
         fixed.add("training.weightCap")
         if getattr(plan.aggregation, "weight_exponent", None) not in _USUAL_EXPONENTS:
             fixed.add("aggregation.weightExponent")
+    # With samples of any size, the hub could go through the patients in order, and subtract each score from the next.
+    if plan.evaluation.sample_fraction not in (None, *USUAL_FRACTIONS):
+        fixed.add("evaluation.sampleFraction")
+    if (plan.evaluation.label_check_cases or 0) % FEWEST_CHECKED_CASES:
+        fixed.add("evaluation.labelCheckCases")
     return fixed
 
 

@@ -7,10 +7,8 @@ from dataclasses import dataclass
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
-from fedward_protocol.datasets.validation_sample import sample_size
+from fedward_protocol.datasets.validation_sample import USUAL_FRACTIONS, sample_size
 from fedward_protocol.plan.evaluation import FEWEST_CHECKED_CASES
-
-_FRACTIONS = (1.0, 0.5, 0.25, 0.1, 0.05, 0.02, 0.01)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +39,11 @@ class Samples:
 
     def least_fraction(self, fewest: int) -> float:
         """Return the smallest fraction of all validation cases that amounts to `fewest`; 1 if they are fewer."""
-        return min((each for each in _FRACTIONS if each * self.validated(1) >= fewest), default=1.0)
+        return min((each for each in USUAL_FRACTIONS if each * self.validated(1) >= fewest), default=1.0)
 
     def choose_validation(self, affordable: float, fewest: int) -> float:
         """Choose the largest sample of at most `affordable` cases, but at least `fewest`. Return its cases."""
-        fitting = [each for each in _FRACTIONS if self.validated(each) <= affordable]
+        fitting = [each for each in USUAL_FRACTIONS if self.validated(each) <= affordable]
         fraction = max([self.least_fraction(fewest), *fitting])
         if self.can_validate and self.validated(fraction) < self.validated(1):
             reason = (

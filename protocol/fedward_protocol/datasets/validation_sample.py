@@ -13,6 +13,9 @@ from collections.abc import Collection, Hashable, Mapping
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import seed_of
 
+USUAL_FRACTIONS = (1.0, 0.5, 0.25, 0.1, 0.05, 0.02, 0.01)
+"""The fractions that automatic plans choose from. The approval of a study covers them all."""
+
 _FEWEST_PATIENTS = 4
 _FEWEST_OF_A_CLASS = 2
 _GROUPS_LEFT_OUT = 4

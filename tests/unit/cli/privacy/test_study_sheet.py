@@ -7,7 +7,7 @@ from tests.unit.operator.site.conftest import plan_for, policy
 
 from fedward_cli.errors import InputError
 from fedward_cli.study.audit_summary import Summary
-from fedward_cli.study.pages import as_html, first_sheet_as_text
+from fedward_cli.study.pages import as_html, as_text, first_sheet_as_text
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import as_study
 
@@ -29,6 +29,23 @@ def test_only_a_studys_sheet_names_later_jobs_above_the_signature(is_study):
 def test_the_sheet_lets_the_rounds_differ_only_if_the_rule_does(filters):
     covered = dict(review(as_study(job(requiredFilters=filters))).coverage)["Covered"]
     assert ("rounds" in covered) == (not filters)
+
+
+@pytest.mark.parametrize("has_noise", [False, True])
+def test_the_sheet_says_what_several_jobs_reveal_beyond_the_reviewed_one(has_noise):
+    reviewed = job(private(1), patientBudget={"epsilon": 8}) if has_noise else job()
+    risk = dict(review(as_study(reviewed)).coverage)["Added risk"]
+    assert ("samples" in risk, "whole privacy budget" in risk) == (not has_noise, has_noise)
+
+
+def test_the_sheet_says_what_ending_the_study_deletes():
+    assert "deletes" in dict(review(as_study(job())).coverage)["To end it"]
+
+
+def test_no_heading_runs_into_its_text():
+    found = review(as_study(job()))
+    text = as_text(found)
+    assert [heading for heading, _ in (*found.facts, *found.coverage) if f"  {heading} " not in text] == []
 
 
 @pytest.mark.parametrize("budget", [None, {"epsilon": 8}])
