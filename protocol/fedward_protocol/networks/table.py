@@ -59,7 +59,7 @@ _ROWS = (
     ),
     BuiltInNetwork(
         name="DINOv2Probe",
-        arguments=("slice_axis", "mirror_axis", "guided"),
+        arguments=("slice_axis", "guided"),
         module="fedward_imaging.segmentation.dinov2_probe",
         since=(0, 6),
         weights=DINOV2_SMALL,
