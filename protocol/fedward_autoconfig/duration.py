@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from fedward_autoconfig.segmentation.networks import topology_for
+from fedward_autoconfig.segmentation.private_segmentation import crop_cost
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.advice import Advice
@@ -113,7 +114,7 @@ def _segmentation_seconds(plan: Plan, site: Statistics) -> float | None:
     if network.row.is_probe:
         across = network.slice_axis(len(patch))
         slices = 1 if across is None else site.extent[across] / site.spacing[across]
-        return slices * _backbone_passes(plan) * _BACKBONE_S
+        return slices * crop_cost(patch) * _backbone_passes(plan) * _BACKBONE_S
     if network.row.slices:
         return math.prod(patch) * network.row.slices.work_per_pixel / _WORK_PER_SECOND
     named = Draft({"model": {"network": {"name": network.name, "args": network.args}}}, "full")

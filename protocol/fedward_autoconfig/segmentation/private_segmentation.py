@@ -6,7 +6,8 @@ The schedule follows from public numbers only: the budget, and the numbers of pa
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from statistics import fmean
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.resolution import state_ceilings
@@ -18,7 +19,7 @@ from fedward_autoconfig.training.private_sums import choose_secure_sum, noise_of
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.patient_split import estimate_training
-from fedward_protocol.dinov2_sizes import COLOURS
+from fedward_protocol.dinov2_sizes import COLOURS, WIDTH
 from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
@@ -43,6 +44,16 @@ _LEAST_GAIN = 1.05
 """Large sites are favoured only if that raises the signal-to-noise ratio by this factor."""
 _SECONDS_PER_CROP = 0.5
 """The time that one crop takes on a slow CPU core. It sets the deadline of a round."""
+_USUAL_CROP_PIXELS = 128**2
+_TOKEN_FEATURES = 3 * WIDTH
+"""The features of three blocks for each group of colours. Nearly all weights of the head belong to them."""
+_LEAST_KEPT_STEP = 0.75
+"""The plan names a clip that leaves less than this share of the head's steps."""
+
+
+def crop_cost(patch: Sequence[int]) -> float:
+    """Return at least how many times as long as usual the features of a crop take, if its patch is a larger one."""
+    return max(1, math.prod(patch) / _USUAL_CROP_PIXELS)
 
 
 def affords_a_unet(draft: Draft, pool: CombinedStatistics) -> bool:
@@ -75,11 +86,12 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     _choose_validation(draft, pool)
     samples = draft.training_samples(pool.sites.values())
     rounds = _choose_steps(draft, samples)
+    _note_clipping(draft, samples, rounds, outputs * math.ceil(channels / COLOURS) * _TOKEN_FEATURES)
     choose_secure_sum(draft, samples)
     choose_score_noise(draft, SEGMENTATION, max(samples))
     draft.choose("evaluation.every", rounds, "an evaluation takes longer than all steps together")
     crops = pool.cases * max(1, geometry.crops_per_scan) * math.ceil(channels / COLOURS)
-    hours = min(math.ceil(5 * crops * _SECONDS_PER_CROP / 3600), 9999)
+    hours = min(math.ceil(5 * crops * crop_cost(geometry.patch) * _SECONDS_PER_CROP / 3600), 9999)
     draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
 
 
@@ -148,3 +160,21 @@ def _choose_steps(draft: Draft, samples: list[int]) -> int:
         cause = f"a round is one step of a {DEFAULT_PROBE.name}, and rounds.count is below {_FEWEST_ROUNDS}"
         draft.note_loss("model.network.name", "enough steps", cause)
     return rounds
+
+
+def _note_clipping(draft: Draft, samples: list[int], rounds: int, parameters: int) -> None:
+    """Name a `normClip` that shortens the head's steps, because their privacy noise alone is longer than its bound."""
+    bounds = [rule["maxNorm"] for rule in draft.get("privacy.filters") or () if rule["name"] == "normClip"]
+    if not (bounds and draft.is_private) or draft.only_evaluates:
+        return
+    step = draft.get("training.optimizer.lr") * (draft.get("training.differentialPrivacy.maxGradNorm") or 1)
+    lengths = [step * math.sqrt(rounds * parameters) / signal_to_noise(draft, [count], rounds) for count in samples]
+    exponent = draft.get("aggregation.weightExponent")
+    weights = [math.pow(count, 1 if exponent is None else exponent) for count in samples]
+    kept = fmean([min(1, min(bounds) / length) for length in lengths], weights)
+    if kept < _LEAST_KEPT_STEP:
+        cause = (
+            f"privacy noise gives the updates a length of up to about {math.ceil(max(lengths))}, "
+            f"and the maxNorm of the filter normClip is only {min(bounds):g}"
+        )
+        draft.note_loss("model.network.name", f"about {100 * (1 - kept):.0f} % of each step", cause)

@@ -111,6 +111,9 @@ def _obstacles(draft: Draft, pool: CombinedStatistics, network: BuiltInNetwork) 
     if not _shares_noise(draft):
         yield from grid_obstacles(draft, pool)
     yield from _obstacles_to_probe(draft) if network.is_probe else _foreign_tensors(draft)
+    if trains_only_a_head(draft, pool):
+        for field in sorted(tensor_patterns(draft).keys() - {"model.trainable"}):
+            yield f"it trains only its head, which {field} could withhold"
 
 
 def _obstacles_to_probe(draft: Draft) -> Iterator[str]:

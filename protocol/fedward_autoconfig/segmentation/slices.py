@@ -69,6 +69,8 @@ _NOTABLE_RATIO = 1.2
 """The ratio from which two spacings count as different. A scan is not resampled for a smaller change."""
 _SHRINKING = 1.2
 """Ratio of pixels from which resizing counts as making a picture smaller."""
+_MOST_UNCHECKED_SHRINKING = 2
+"""A private job cannot measure its labels, so its pictures get at most this many times fewer pixels than usual."""
 _BATCH_SIZE = 8
 _PRIVATE_BATCH_SIZE = 16
 _HEAD = ["head.*"]
@@ -155,15 +157,7 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
     if is_linear:
         _choose_private_head(draft)
 
-    if _resizes(draft, pool):
-        reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
-        draft.choose("training.resize", True, reason)
-    elif _needs_one_size(draft, pool):
-        _choose_picture_size(draft, pool)
-    if draft.get("training.resize") and pool.dimensions == 2:
-        shape = tuple(draft.get("training.pictureSize") or ()) or _resized_shape(draft, pool)
-    else:
-        shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
+    shape = _choose_grid(draft, pool, plane)
     size = show_size(shape[axis] for axis in plane)
     reason = f"as much of a cropped, resampled slice (about {size} pixels) as the effort allows"
     if draft.get("training.resize") and not draft.get("training.pictureSize"):
@@ -183,6 +177,23 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
         reason = "even one crop of this patch may not fit the memory"
     batch_size = draft.choose("training.batchSize", max(1, min(_BATCH_SIZE, fitting)), reason)
     return Geometry(shape, patch, batch_size, outputs, pixels * (slices.work_per_pixel + _WORK_PER_OUTPUT * outputs))
+
+
+def _choose_grid(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -> Size:
+    """Choose resizing or a spacing, and return the size that a usual scan then has."""
+    suits_resizing = _suits_resizing(draft, pool)
+    if suits_resizing and _patch_holds_a_picture(draft, pool):
+        reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
+        draft.choose("training.resize", True, reason)
+    elif _needs_one_size(draft, pool):
+        _choose_picture_size(draft, pool)
+    if draft.get("training.resize") and pool.dimensions == 2:
+        return tuple(draft.get("training.pictureSize") or ()) or _resized_shape(draft, pool)
+    shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
+    if suits_resizing and draft.get("training.resize") is None:
+        cause = "their labels might not survive at the size of training.patch, which is cut from them instead"
+        draft.note_loss("training.spacing", "whole pictures", cause)
+    return shape
 
 
 def choose_mirrored_prediction(draft: Draft) -> None:
@@ -258,18 +269,25 @@ def _choose_private_head(draft: Draft) -> None:
     draft.choose("training.batchSize", _PRIVATE_BATCH_SIZE, "larger batches dilute the noise")
 
 
-def _resizes(draft: Draft, pool: CombinedStatistics) -> bool:
+def _suits_resizing(draft: Draft, pool: CombinedStatistics) -> bool:
     """Return whether all 2D images should be resized to one size instead of being resampled to one spacing.
 
     That is so if some site's images have no physical spacing, the images have no wide border of zeros, and shrinking
-    them preserves the labels. A smaller patch must preserve them too, or else it is cut from the images.
+    them preserves the labels.
     """
     if pool.is_masked or not _may_resize(draft, pool):
         return False
-    size = _resized_shape(draft, pool)
-    patch = draft.get("training.patch")
-    is_smaller = patch and math.prod(patch) < math.prod(_patch(draft, size, (0, 1)))
-    return _bears_resizing(draft, pool, size) and (not is_smaller or _bears_resizing(draft, pool, tuple(patch)))
+    return _bears_resizing(draft, pool, _resized_shape(draft, pool))
+
+
+def _patch_holds_a_picture(draft: Draft, pool: CombinedStatistics) -> bool:
+    """Return whether 2D images that suit resizing keep their labels at the size of the job's patch too."""
+    usual = _patch(draft, _resized_shape(draft, pool), (0, 1))
+    patch = tuple(draft.get("training.patch") or usual)
+    shrinking = math.prod(usual) / math.prod(patch)
+    if draft.is_private:
+        return shrinking <= _MOST_UNCHECKED_SHRINKING
+    return shrinking <= 1 or _bears_resizing(draft, pool, patch)
 
 
 def _bears_resizing(draft: Draft, pool: CombinedStatistics, size: Size) -> bool:

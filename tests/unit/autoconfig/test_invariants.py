@@ -11,6 +11,7 @@ from tests.unit.autoconfig.classification.test_classification import hospital
 from tests.unit.autoconfig.factories import job_spec, named, site
 from tests.unit.autoconfig.segmentation.test_slices import lesion
 
+from fedward_autoconfig.duration import site_work
 from fedward_autoconfig.spec.draft import Draft
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import lost_network
@@ -175,3 +176,32 @@ def test_a_field_keeps_the_recipe_or_the_plan_names_it_with_the_loss(base, setti
     (path,) = setting
     assert (study.plan.model.network.name, path in study.losses) == (network, is_named)
     assert bool(lost_network(study.configuration[1])) == is_named
+
+
+@pytest.mark.parametrize(("bound", "is_named"), [(1, True), (30, False)])
+def test_a_probes_plan_names_a_clip_that_its_noise_exceeds(bound, is_named):
+    study = Study("thick slices", (20,) * 9, settings=PRIVATE)
+    clipped = study.given({"privacy.filters": [{"name": "normClip", "maxNorm": bound}]})
+    assert ("normClip" in "".join(lost_network(clipped.configuration[1]))) == is_named
+
+
+@pytest.mark.parametrize(
+    "setting", [{"model.local": ["head.*"]}, {"privacy.filters": [{"name": "exclude", "tensors": ["head.*"]}]}]
+)
+def test_a_private_job_does_not_train_only_the_tensors_that_it_withholds(setting):
+    assert not Study("pictures", (40, 30, 20), settings=PRIVATE | setting).plan.model.trainable
+
+
+@pytest.mark.parametrize("base", [{}, PRIVATE, PRIVATE | {"model.network.name": "DINOv2Probe"}])
+@pytest.mark.parametrize(("side", "is_cut"), [(32, True), (128, False)])
+def test_a_tiny_patch_is_cut_from_the_pictures_and_the_plan_says_so(base, side, is_cut):
+    study = Study("pictures", (40, 30, 20), settings=base | {"training.patch": [side, side]})
+    assert (not study.plan.training.resize, "training.patch" in study.losses) == (is_cut, is_cut)
+
+
+def test_a_probes_deadline_and_duration_grow_with_its_patch():
+    usual = Study("pictures", (400, 300, 200), settings=PRIVATE)
+    large = usual.given({"training.patch": [512, 512]})
+    pictures = SCANS["pictures"].model_copy(update={"cases": 400})
+    assert large.plan.rounds.deadline_s >= 8 * usual.plan.rounds.deadline_s
+    assert site_work(large.plan, pictures).cpu_s >= 8 * site_work(usual.plan, pictures).cpu_s
