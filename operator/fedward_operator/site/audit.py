@@ -150,7 +150,7 @@ class AuditTrail:
         before = self._queued_studies.pop(name, None)
         if job is not None and not job.deleting and (study := job.status.get("approvedStudy")):
             facts = {"by": study["user"], "at": study["time"], "study_digest": study["digest"], "until": study["until"]}
-            self._queued_studies[name] = _event("study_approved", _about(job) | facts, job.uid)
+            self._queued_studies[name] = _event("study_approved", {**_about(job), **facts}, job.uid)
             if self._queued_studies[name] != before:
                 self._add(self._queued_studies[name])
         elif before is not None:

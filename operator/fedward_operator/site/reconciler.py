@@ -44,7 +44,7 @@ from fedward_operator.site.isolation import TRAINER
 from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError, keep_network_policies
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
-from fedward_operator.site.retention import find_expiry
+from fedward_operator.site.retention import find_expiry, kept_until
 from fedward_operator.site.status import build_status
 from fedward_operator.site.terms import find_refusal, offered_until
 from fedward_operator.site.views import SiteJobView
@@ -150,7 +150,7 @@ class SiteJobReconciler:
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
         if "approval" in status:
             status.update(self._scope_of_approval(job, cover))
-        if (until := offered_until(job, policy)) is not None:
+        if (until := kept_until(job, policy, self._now())) is not None:
             status["offeredUntil"] = conditions.show_time(until)
         # All sites of a job wait for this one's admission.
         is_news = conditions.is_admitted(status["conditions"]) != conditions.is_admitted(

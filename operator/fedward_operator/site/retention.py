@@ -6,18 +6,19 @@ They hold patient data: the preprocessed scans, and the names of cases in scores
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from fedward_operator import conditions, reasons
+from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.site.admission import Pending, Rejected
 from fedward_operator.site.decide import ObservedSiteJob, SiteJobStage
+from fedward_operator.site.terms import offered_until
+from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.erasure import Cause
 
-_ENDINGS = {
-    reasons.DECLINED: Cause.DECLINE,
-    reasons.TERMS_ENDED: Cause.LAST_DAY,
-    reasons.DATASET_NOT_OFFERED: Cause.POLICY,
-}
+_ENDINGS = {reasons.DECLINED: Cause.DECLINE, reasons.TERMS_ENDED: Cause.LAST_DAY}
+_AFTER_REMOVAL = timedelta(days=1)
+"""The time to correct a mistyped name of a data set, before its jobs lose their local layers for ever."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +27,18 @@ class Expiry:
 
     cause: Cause
     seconds: float = 0.0
+
+
+def kept_until(job: SiteJobView, policy: SitePolicySpec | None, now: datetime) -> datetime | None:
+    """Return the end of the data set's terms to record for a job. Removing the data set from the policy sets one."""
+    until = offered_until(job, policy)
+    if policy is None or policy.dataset(job.spec["dataset"]) is not None:
+        return until
+    admitted = conditions.find(job.status.get("conditions") or (), "Admitted")
+    # Only when it happens: an upgrade deletes nothing of the data sets that were removed before it.
+    if admitted is None or admitted.get("reason") == reasons.DATASET_NOT_OFFERED:
+        return until
+    return min(until, now + _AFTER_REMOVAL) if until else now + _AFTER_REMOVAL
 
 
 def find_expiry(seen: ObservedSiteJob, stage: SiteJobStage, retention_days: int | None) -> Expiry | None:

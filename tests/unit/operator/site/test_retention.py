@@ -26,7 +26,7 @@ DECLINED = {naming.DECLINER: "ann"}
         (offering(until="2026-03-03"), {}, "PolicyAllows", True, None),
         (offering(namespaces=[]), {}, "PolicyAllows", False, None),
         (offering(namespaces=[], until="2026-03-03"), {}, "NamespaceNotAllowed", True, None),
-        (offering(name="other"), {}, "PolicyAllows", True, None),
+        (offering(name="other"), {}, "PolicyAllows", False, 86_400),
         (offering({"retentionDays": 10}), {}, "PolicyAllows", True, None),
         (offering({"retentionDays": 11}), {}, "PolicyAllows", False, 86_400),
         # An earlier release has recorded these, and kept the volume.
@@ -55,6 +55,26 @@ async def test_the_hospital_decides_when_a_completed_jobs_volume_goes(
     assert api.kinds("delete") == (["Job", "PersistentVolumeClaim"] if is_deleted else [])
     # The first delay may be that of writing the status.
     assert (delay_s and await site.reconcile("brain")) == again_s
+
+
+@pytest.mark.parametrize("is_corrected", [False, True])
+async def test_a_removed_dataset_loses_its_copies_after_a_day_unless_it_returns(caches, is_corrected):
+    api, now = Api(), NOW
+    writer = StatusWriter(api, SITE_JOB, caches.site_jobs, lambda: False, itertools.count(step=100).__next__)
+    site = SiteJobReconciler(api, caches, Ed25519PrivateKey.generate(), SETTINGS, lambda: now, writer)
+    caches.claims.put(stored({"metadata": {"namespace": "fedward", "name": naming.state("brain")}}))
+    right, mistyped = offering(approval="manual"), offering(name="other")
+    last = right if is_corrected else mistyped
+    status = {}
+    for hours, rules in ((0, right), (0, mistyped), (23, last), (24, last)):
+        assert api.kinds("delete") == []
+        now = NOW + timedelta(hours=hours)
+        caches.policies.put(resource("policy", rules))
+        for _ in range(2):  # the first may only delay the status
+            caches.site_jobs.put(resource("brain", site_job()) | {"status": status})
+            await site.reconcile("brain")
+        status = api.status()[1]
+    assert ("PersistentVolumeClaim" in api.kinds("delete")) != is_corrected
 
 
 async def test_the_last_day_outlasts_its_policy(caches):
