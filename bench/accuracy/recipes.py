@@ -4,6 +4,7 @@
 and `roots,pooled`. Each question pairs two trainings with the same seed, and prints the mean gain of the alternative in
 validation Dice, with its standard error over the pairs. The simpler rule wins unless the other gains more than twice
 that error. OUT keeps each training's score by its settings, so the command resumes, and can run once for each seed.
+Use a new OUT after a change of the trainer.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ _FULL = {
     "training.batchSize": 2,
     "training.localEpochs": 3,
 }
+_CLIPPED = _FULL | {"privacy.filters": [{"name": "normClip", "maxNorm": 5}]}
 _ROOTS = {"aggregation.weightExponent": 0.5, "aggregation.serverLearningRate": 1.5}
 _NO_MOMENTUM = {"aggregation.algorithm": "FedAvg"}
 _EQUAL_STEPS = {"training.localSteps": 18}
@@ -99,6 +101,7 @@ QUESTIONS = {
     "no-momentum": Question(["few"], _SLICES, _NO_MOMENTUM),
     "short-no-momentum": Question(["few"], _SHORT, _NO_MOMENTUM),
     "full-equal-steps": Question(["unequal"], _FULL, _EQUAL_STEPS),
+    "clipped-equal-steps": Question(["unequal"], _CLIPPED, _EQUAL_STEPS),
     "full-roots": Question(["unequal"], _FULL, _ROOTS),
 }
 
@@ -142,6 +145,7 @@ class Study:
         plan = self._plan(DEALS[deal], settings)
         described = plan.model_dump(mode="json", include={"seed", "model", "training", "aggregation"})
         described |= {"rounds": plan.rounds.count, "sites": DEALS[deal]}
+        described |= {each.name: each.model_dump() for each in plan.privacy.filters}
         digest = hashlib.sha256(json.dumps(described, sort_keys=True).encode()).hexdigest()
         path = self._out / f"{self.name}-{deal}-{digest[:12]}.json"
         if not path.exists():

@@ -14,7 +14,8 @@ from fedward_imaging.segmentation.networks import build_network, initialise
 from fedward_imaging.segmentation.training import train
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.layers import repair_variances
-from fedward_protocol.plan import FedAvgM, Plan, seed_of
+from fedward_node.gateway.updates import filters
+from fedward_protocol.plan import FedAvgM, NormClip, Plan, seed_of
 from fedward_protocol.tensors import TensorFile, Values, write_tensors
 from fedward_server.aggregation import Update, aggregate, initial_moments
 
@@ -51,7 +52,7 @@ class _Change:
 def federate(plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path) -> torch.nn.Module:
     """Train on each site's cases as the plan says, and return the last round's model.
 
-    There are no gateways, so a plan's filters, encoding and masks are not applied.
+    There are no gateways, so the encoding and the masks are left out, and the only possible filter is `normClip`.
     """
     torch.manual_seed(seed_of(plan.seed, "initial model"))
     network = build_network(plan)
@@ -71,7 +72,11 @@ def federate(plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path) -> torc
             task = _Task(number, rounds, training.local_epochs, training.local_steps or 0, rate, seed)
             train(network, cases, plan, task, Checkpoint(scratch / "round.pt", f"{site} {number}"))
             change = {name: values - before[name] for name, values in _tensors(network).items()}
-            updates.append(Update(site, _Change(change), rule.weight_of(len(cases))))
+            sent = filters.Update(_Change(change), TensorFile(model).layout, scratch)
+            for clip in plan.privacy.filters:
+                assert isinstance(clip, NormClip)
+                filters.norm_clip(clip, sent, None)
+            updates.append(Update(site, sent, rule.weight_of(len(cases))))
         earlier = [TensorFile(path) for path in moments if number > 1]
         current = rule.in_round(number, rounds) if isinstance(rule, FedAvgM) else rule
         aggregate(current, updates, TensorFile(model), earlier, model, moments)
