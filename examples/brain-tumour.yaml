@@ -91,6 +91,3 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/phantom/west}}
-  privacy:
-    requiredFilters:
-      - {name: normClip, maxNorm: 50}      # bounds what one hospital's update may weigh, whatever the job says

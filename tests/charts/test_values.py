@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from hack.federation.helm import CHARTS, VALUES, HelmError, cases, of_kind, render, run
+from tests import tutorials
 
 pytestmark = pytest.mark.charts
 
@@ -76,6 +77,13 @@ def test_without_a_cluster_a_chart_is_rendered_the_same_whatever_kinds_exist(par
 
     assert run(*command, "--is-upgrade", *(f"--api-versions={kind}" for kind in kinds)) == text
     assert {line.strip() for line in text.splitlines() if "helm.sh/hook:" in line} == {"helm.sh/hook: test"}
+
+
+def test_the_manuals_hub_has_its_limits_although_it_is_only_rendered() -> None:
+    (values,) = tutorials.yaml_blocks("how-to/hub-admin.md", "Install the chart")
+    text = run("template", "fedward", CHARTS["hub"], "--values", "-", given=values)
+    for limit in ("--verify-isolation", "--fit-storage", "externalTrafficPolicy: Local"):
+        assert limit in text
 
 
 @pytest.mark.parametrize(

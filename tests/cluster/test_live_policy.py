@@ -104,11 +104,11 @@ def test_every_change_of_the_values_takes_effect(site):
     assert site.terms() == (5, None, ["*"])
     assert site.live()["metadata"]["uid"] == uid, "from now on it is updated in place, and trainers keep running"
 
-    site.edit({"allowedTolerations": []})
+    site.edit({"tolerations": []})
     (difference,) = site.differences()
-    assert difference.endswith("allowedTolerations is [] instead of not set")
+    assert difference.endswith("tolerations is [] instead of not set")
     site.apply(LENIENT)
-    assert "allowedTolerations" not in site.live()["spec"]
+    assert "tolerations" not in site.live()["spec"]
 
     site.run("uninstall")
     site.apply(STRICT)
