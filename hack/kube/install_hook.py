@@ -1,4 +1,4 @@
-"""Stand in for the pod with which a site's first installation waits for its kinds, where no container runs."""
+"""Stand in for the pods that Helm waits for when it installs or uninstalls a site, where no container runs."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ import urllib3
 if TYPE_CHECKING:
     from hack.kube.control_plane import ControlPlane
 
-_PODS = "/api/v1/pods?labelSelector=fedward.io/component=wait&resourceVersion=0"
+_PODS = "/api/v1/pods?labelSelector=fedward.io/component+in+(wait,clean-up)&resourceVersion=0"
 _POLL_S = 0.5
 
 
 class InstallHook:
-    """A thread that ends each such pod once the API server offers SitePolicies."""
+    """A thread that ends each such pod, that of an installation once the API server offers SitePolicies."""
 
     def __init__(self, plane: ControlPlane) -> None:
         self._plane = plane
@@ -35,7 +35,8 @@ class InstallHook:
 
     def _end_pods(self) -> None:
         for pod in self._plane.request("GET", _PODS)["items"]:
-            if pod["status"]["phase"] != "Succeeded" and offers_policies(self._plane):
+            waits = pod["metadata"]["labels"]["fedward.io/component"] == "wait"
+            if pod["status"]["phase"] != "Succeeded" and (not waits or offers_policies(self._plane)):
                 path = "/api/v1/namespaces/{namespace}/pods/{name}/status".format_map(pod["metadata"])
                 self._plane.patch(path, {"status": {"phase": "Succeeded"}})
 

@@ -46,6 +46,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return asyncio.run(run_check(options))
         if options.role == "wait":
             return asyncio.run(run_wait(options))
+        if options.role == "clean-up":
+            return asyncio.run(run_clean_up(options))
         asyncio.run(run(options))
     except asyncio.CancelledError:
         _log.info("received SIGTERM while starting")
@@ -71,6 +73,18 @@ async def run_wait(options: argparse.Namespace) -> int:
     async with Client(await load_configuration(options.kubeconfig), "fedward-wait") as client:
         try:
             await _Start().retry(lambda: _require_kinds(client, "site"))
+        except asyncio.CancelledError:
+            return 1
+    return 0
+
+
+async def run_clean_up(options: argparse.Namespace) -> int:
+    """Stop what an uninstalled site has left running. Return 1 if SIGTERM comes first."""
+    from fedward_operator.site.uninstalling import clean_up
+
+    async with Client(await load_configuration(options.kubeconfig), "fedward-clean-up") as client:
+        try:
+            await _Start().retry(lambda: clean_up(client, options.namespace))
         except asyncio.CancelledError:
             return 1
     return 0
@@ -166,6 +180,9 @@ def _parser() -> argparse.ArgumentParser:
     check.add_argument("--kubeconfig", type=Path, help="for use outside a cluster")
     wait = roles.add_parser("wait", help="waits until the API server offers a site's kinds, for helm install")
     wait.add_argument("--kubeconfig", type=Path, help="for use outside a cluster")
+    clean_up = roles.add_parser("clean-up", help="stops a site's trainers and inspections, for helm uninstall")
+    clean_up.add_argument("--namespace", required=True, help="where it was installed")
+    clean_up.add_argument("--kubeconfig", type=Path, help="for use outside a cluster")
     hub = roles.add_parser("hub", help="runs FederatedJobs at the coordinating centre")
     add = hub.add_argument
     add("--address", required=True, metavar="HOST:PORT", help="where sites reach the hub")

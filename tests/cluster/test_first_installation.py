@@ -93,3 +93,28 @@ def test_sites_share_the_definitions_of_a_new_hub_unless_these_are_older(plane, 
     kubectl(["label", "crd", "sitepolicies.fedward.io", "app.kubernetes.io/version=0.1.0", "--overwrite"])
     with pytest.raises(helm.HelmError, match=r"the release fedward in the namespace fedward, .* 0\.1\.0"):
         helm.run("upgrade", *installation_of("site")[1:])
+
+
+@pytest.mark.parametrize("binary", [pytest.param("helm3", marks=pytest.mark.thorough), "helm"])
+def test_uninstalling_stops_what_reads_scans_and_deletes_the_thumbnails(plane, binary):
+    helm.run(*installation_of("site"), "--no-hooks", binary=binary)
+    jobs, claims = "/apis/batch/v1/namespaces/fedward/jobs", "/api/v1/namespaces/fedward/persistentvolumeclaims"
+    template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "none"}]}}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    for name in ("trainer", "inspection", "import"):
+        metadata = {"name": name, "labels": {"fedward.io/component": name}}
+        make(plane, jobs, {"metadata": metadata, "spec": {"template": template}})
+        make(plane, claims, {"metadata": metadata, "spec": claim})
+
+    with ThreadPoolExecutor() as pool:
+        removing = pool.submit(helm.run, "uninstall", "fedward-site", "-n", "fedward", binary=binary)
+        wait_until("the hook's pod", lambda: removing.result() if removing.done() else names(plane, PODS))
+        (pod,) = plane.request("GET", PODS)["items"]
+        run_program_of(pod, plane)
+        removing.result()
+
+    found = [each["metadata"] for each in plane.request("GET", claims)["items"]]
+    kept = {each["name"] for each in found if "deletionTimestamp" not in each}
+    assert kept == {"trainer", "import", "fedward-gateway-state", "fedward-gateway-audit"}
+    assert (names(plane, jobs), names(plane, PODS)) == (["import"], [])
+    assert names(plane, "/apis/rbac.authorization.k8s.io/v1/namespaces/fedward/roles") == []

@@ -297,12 +297,9 @@ def test_both_checks_of_the_gpu_name_the_same_problem_where_there_is_none(north,
 
 
 def test_nothing_is_left_after_leaving(north, liver):
-    stop, trainers, uninstall, delete = commands(JOINING, "Leave the federation")
+    uninstall, delete = commands(JOINING, "Leave the federation")
     train(liver)
-    assert "Running" in north.run(trainers)
 
-    north.run(stop)
-    wait_until("no trainer runs", lambda: not re.search("Running|Pending", north.run(trainers)))
     north.run(uninstall)
     north.stop_operator()
     assert "fedward-gateway-audit" in names(north.plane, f"/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims")
