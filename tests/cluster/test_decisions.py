@@ -1,5 +1,6 @@
 """A hospital reviews, declines, approves and withdraws a job, and its real gateway records that."""
 
+import shlex
 import zlib
 
 import pytest
@@ -7,6 +8,7 @@ from hack.federation.commands import fedward, run_kubectl
 from hack.federation.operators import POLICY, grant, jobs, read_secret, site_jobs
 from hack.kube.control_plane import free_ports
 from hack.kube.waiting import wait_until
+from tests import tutorials
 from tests.cluster.test_site_policy import APPROVER
 
 from fedward_node.gateway.audit_log.audit import read_records
@@ -130,7 +132,15 @@ def test_one_approval_covers_a_study_until_the_hospital_ends_it(federation, star
     def with_trainers():
         return {name.partition("-")[0] for name in jobs(hospital, north)}
 
-    assert "Until 2999-12-31" in as_ann("approve", "first", "--study", "--yes")
+    def follow(command, job, *more):
+        names = {"liver": job, "liver.html": str(tmp_path / "sheet.html")}
+        _, *words = shlex.split(command.replace(" -n fedward", ""), comments=True)
+        return as_ann(*(names.get(word, word) for word in words), *more)
+
+    review, approve, decline = tutorials.commands("how-to/approving.md", "Approve a study once")
+    follow(review, "first")
+    assert "Until 2999-12-31" in (tmp_path / "sheet.html").read_text()
+    assert "Until 2999-12-31" in follow(approve, "first", "--yes")
     federation.submit("reseeded", [north], **study, seed=1, data={"dataset": "brats", "splitSeed": 0})
     federation.submit("weaker", [north], **study | {"privacy": {}})
     assert federation.wait_for_site("weaker", reason="ApprovalPending")["message"].endswith(" in privacy.filters")
@@ -143,7 +153,7 @@ def test_one_approval_covers_a_study_until_the_hospital_ends_it(federation, star
     in_anns_name = ("annotate", "sjob", metadata["name"], "-n", north, "--overwrite", f"{APPROVED_STUDY}={prolonged}")
     assert "the user who approves the study" in run_kubectl(hospital, *in_anns_name).stderr
 
-    as_ann("decline", "longer", "--study", "--reason=the vote has expired")
+    follow(decline, "longer", "--reason=the vote has expired")
     wait_until("no trainer", with_trainers, is_it=lambda found: not found)
     federation.submit("late", [north], **study)
     for name in ("reseeded", "late"):

@@ -283,7 +283,7 @@ def _suits_resizing(draft: Draft, pool: CombinedStatistics) -> bool:
 def _patch_holds_a_picture(draft: Draft, pool: CombinedStatistics) -> bool:
     """Return whether 2D images that suit resizing keep their labels at the size of the job's patch too."""
     usual = _patch(draft, _resized_shape(draft, pool), (0, 1))
-    patch = tuple(draft.get("training.patch") or usual)
+    patch: Size = tuple(draft.get("training.patch") or usual)
     shrinking = math.prod(usual) / math.prod(patch)
     if draft.is_private:
         return shrinking <= _MOST_UNCHECKED_SHRINKING

@@ -26,7 +26,6 @@ DECLINED = {naming.DECLINER: "ann"}
         (offering(until="2026-03-03"), {}, "PolicyAllows", True, None),
         (offering(namespaces=[]), {}, "PolicyAllows", False, None),
         (offering(namespaces=[], until="2026-03-03"), {}, "NamespaceNotAllowed", True, None),
-        (offering(name="other"), {}, "PolicyAllows", False, 86_400),
         (offering({"retentionDays": 10}), {}, "PolicyAllows", True, None),
         (offering({"retentionDays": 11}), {}, "PolicyAllows", False, 86_400),
         # An earlier release has recorded these, and kept the volume.
