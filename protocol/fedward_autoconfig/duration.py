@@ -7,7 +7,7 @@ scans. The time of a classifier is extrapolated from them, and no GPU was measur
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from fedward_autoconfig.segmentation.networks import topology_for
@@ -20,7 +20,6 @@ from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.tasks import TaskName
 
 SPREAD = 2
 """The factor by which a run on a CPU may be shorter or longer than its estimate."""
@@ -64,7 +63,7 @@ def site_work(plan: Plan, site: Statistics) -> SiteWork | None:
         return None
     rounds = plan.rounds.count * (2 if plan.evaluation.train_alone else 1)
     overhead_s = _START_S + rounds * _ROUND_S
-    sample_s = _SAMPLE_SECONDS[task.name](plan, site)
+    sample_s = _segmentation_seconds(plan, site) if task.has_regions else _classification_seconds(plan, site)
     if sample_s is not None and trains_only_a_linear_head(plan):
         features_s = site.cases * sample_s
         return SiteWork(0, overhead_s + features_s, overhead_s + features_s / _GPU_SPEEDUP)
@@ -142,9 +141,3 @@ def _classification_seconds(plan: Plan, site: Statistics) -> float:
 
 def _backbone_passes(plan: Plan) -> int:
     return math.ceil(len(plan.data.modalities) / COLOURS)
-
-
-_SAMPLE_SECONDS: Mapping[TaskName, Callable[[Plan, Statistics], float | None]] = {
-    "segmentation": _segmentation_seconds,
-    "classification": _classification_seconds,
-}

@@ -60,8 +60,8 @@ def _loss(plan: Plan, split: str, share: float, site: Statistics, min_cases: int
         return everything
     if plan.evaluation.noise:
         return None  # The noise protects a rare class or label instead.
-    if plan.data.targets:
-        sizes = (cases for target in plan.data.targets for cases in _class_sizes(target, site))
+    if (task := plan.model.built_in_task) and task.has_targets:
+        sizes = (cases for target in plan.data.targets or () for cases in _class_sizes(target, site))
         return everything if any(map(is_small, sizes)) else None
     by_label = {label_name(each.name): _label_size(each, site) for each in site.labels}
     by_region = {
