@@ -357,13 +357,17 @@ class Federation:
         for operator in self.running:
             if operator.process.poll() is None:
                 operator.kill()
-        for job in self.hub.request("GET", f"{GROUP}/federatedjobs")["items"]:
-            self._remove(f"{GROUP}/namespaces/{job['metadata']['namespace']}/federatedjobs/{job['metadata']['name']}")
+        self.delete_jobs()
         for site in self.hub.request("GET", f"{GROUP}/federatedsites")["items"]:
             self._remove(f"{GROUP}/federatedsites/{site['metadata']['name']}")
         for part in self.hospital.request("GET", f"{GROUP}/sitejobs")["items"]:
             where = f"{GROUP}/namespaces/{part['metadata']['namespace']}/sitejobs"
             self._remove(f"{where}/{part['metadata']['name']}", self.hospital)
+
+    def delete_jobs(self) -> None:
+        """Delete the hub's jobs in all namespaces."""
+        for job in self.hub.request("GET", f"{GROUP}/federatedjobs")["items"]:
+            self._remove(f"{GROUP}/namespaces/{job['metadata']['namespace']}/federatedjobs/{job['metadata']['name']}")
 
     def _remove(self, path: str, plane: ControlPlane | None = None) -> None:
         """Delete an object that the next test's operators would reconcile, or whose GPUs it needs."""

@@ -62,6 +62,7 @@ def federation(with_crds, tmp_path):
     """A federation without sites or operators; operators that a test starts are stopped after it."""
     made = Federation(*with_crds, tmp_path, next(numbers))
     try:
+        made.delete_jobs()  # tests without operators leave theirs behind
         yield made
     finally:
         made.stop()
