@@ -74,9 +74,6 @@ MAY_BE_OFF = frozenset(
 )
 """The fields that make a site send more. A later job may have them only if the approved job has them."""
 
-_USUAL_EXPONENTS = (None, 1, 0.5)
-"""Automatic plans weight sites by their cases or by the square root, depending on the effort."""
-
 
 def study_digest(job: SiteJobView) -> str:
     """Return the digest of the terms that a person approves for a job's whole study.
@@ -117,7 +114,7 @@ def fixed_by_protection(plan: Plan, required_filters: Sequence[Filter] = ()) -> 
     if plan.aggregation.is_secure:
         # With as many different weightings as sites, the hub could solve the sums for each site's update.
         fixed.add("training.weightCap")
-        if getattr(plan.aggregation, "weight_exponent", None) not in _USUAL_EXPONENTS:
+        if getattr(plan.aggregation, "weight_exponent", None) not in (None, 1):
             fixed.add("aggregation.weightExponent")
     # With samples of any size, the hub could go through the patients in order, and subtract each score from the next.
     if plan.evaluation.sample_fraction not in (None, *USUAL_FRACTIONS):
