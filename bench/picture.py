@@ -36,7 +36,7 @@ def draw(tests: Path, predictions: Path, out: Path) -> None:
                 axes.contour(value == truth[level].T, [0.5], colors="black", linewidths=1, zorder=3)
         axes.set_title(f"{rank}: Dice {dice(truth, found):.2f}", fontsize=10)
         axes.set(aspect="equal", anchor="N", xticks=[], yticks=[])
-    figure.supxlabel(f"Of {len(cases)} test cases. Colour: predicted. Line: the data set's labels.", fontsize=10)
+    figure.supxlabel(f"Of {len(cases)} test cases. Colour: predicted. Line: the dataset's labels.", fontsize=10)
     with matplotlib.rc_context({"svg.fonttype": "none", "svg.hashsalt": "fedward"}):
         figure.savefig(out, metadata={"Date": None, "Creator": None} if out.suffix == ".svg" else None)
 

@@ -1,4 +1,4 @@
-# Import a DICOM export from one volume into a data set on another; see docs/how-to/dicom.md.
+# Import a DICOM export from one volume into a dataset on another; see docs/how-to/dicom.md.
 # Set the rules, the image and the claims dicom-export and liver-scans, then:
 #   kubectl apply -n fedward -f examples/import-job.yaml
 # To add new studies, delete only the Job, and apply this file again.
@@ -12,7 +12,7 @@ data:
     labels:
       liver: [Liver, liver_1, Leber]
 ---
-# The key and the list of which patient is which case. Back it up, and never offer it as a data set.
+# The key and the list of which patient is which case. Back it up, and never offer it as a dataset.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: dicom-import-state}

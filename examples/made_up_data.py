@@ -1,4 +1,4 @@
-# Writes small made-up data sets for the examples: two hospitals that differ in size and scanner.
+# Writes small made-up datasets for the examples: two hospitals that differ in size and scanner.
 #
 #   python examples/made_up_data.py slices data/slices      # 2D: one folder of PNG files per class
 #   python examples/made_up_data.py volumes data/volumes    # 3D: as in the Medical Segmentation Decathlon

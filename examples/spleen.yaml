@@ -1,4 +1,4 @@
-# Two hospitals segment an organ without any code: their data sets are in the layout of the Medical Segmentation Decathlon.
+# Two hospitals segment an organ without any code: their datasets are in the layout of the Medical Segmentation Decathlon.
 #
 #   python examples/made_up_data.py volumes data/volumes
 #   fedward run examples/spleen.yaml

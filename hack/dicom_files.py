@@ -32,14 +32,14 @@ PATIENT = {
 
 
 def item(**attributes):
-    """Build a data set; an attribute that is None is left out."""
+    """Build a dataset; an attribute that is None is left out."""
     dataset = Dataset()
     dataset.update({keyword: value for keyword, value in attributes.items() if value is not None})
     return dataset
 
 
 def save(dataset, path=None):
-    """Write a data set; without a path, over its earlier file."""
+    """Write a dataset; without a path, over its earlier file."""
     dataset.filename = str(path or dataset.filename)
     if not hasattr(dataset, "file_meta"):
         dataset.file_meta = FileMetaDataset(item(TransferSyntaxUID=uid.ExplicitVRLittleEndian))
@@ -53,7 +53,7 @@ def decimals(values):
 
 
 def write_series(folder, values, affine=None, modality="CT", **attributes):
-    """Write one file for each slice, and return the data sets.
+    """Write one file for each slice, and return the datasets.
 
     `attributes` are DICOM keywords: a value, None to leave it out, or a function of the slice's index. Study, series
     and frame of reference are new unless given. Values that 16 bits do not hold get a rescale slope.

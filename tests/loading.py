@@ -1,4 +1,4 @@
-"""Open, check and split a data set in one call, by the steps of a built-in task."""
+"""Open, check and split a dataset in one call, by the steps of a built-in task."""
 
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.job_cases import cases_of_job

@@ -1,6 +1,6 @@
 """Classification without settings, with a MobileNet, with differential privacy, and with ten times the images.
 
-`python -m bench classification DIR [OUT [PARTS [TARGET]]]` takes a folder with one data set of pictures for each
+`python -m bench classification DIR [OUT [PARTS [TARGET]]]` takes a folder with one dataset of pictures for each
 hospital, whose labels.csv has the columns image and TARGET, by default diagnosis. PARTS are some of
 `quick,mobilenet,pooled,private,shared,scale,full`, where pooled is the MobileNet with all pictures at one site.
 The default is `quick,private,shared,scale`; private and shared need two classes and a column patient. Run it again to
@@ -59,7 +59,7 @@ def rows(
 ) -> Iterator[Row]:
     hospitals = sorted(path.parent for path in Path(source).glob("*/labels.csv")) if source else []
     if len(hospitals) < 2:
-        sys.exit("name a folder with a data set for each hospital: python -m bench classification breast-ultrasound")
+        sys.exit("name a folder with a dataset for each hospital: python -m bench classification breast-ultrasound")
     folder = Path(out).resolve()
     wanted = parts.split(",")
     if set(wanted) - {"scale", "mobilenet", "pooled"}:
@@ -118,7 +118,7 @@ def scores(
 
 
 class Study:
-    """The hospitals' data sets, each without a quarter of its patients, on whom all models are scored."""
+    """The hospitals' datasets, each without a quarter of its patients, on whom all models are scored."""
 
     def __init__(self, hospitals: Sequence[Path], folder: Path, target: str = TARGET) -> None:
         self.folder = folder
@@ -219,7 +219,7 @@ class Study:
         return np.array([each.kept for each in examples]), [each.classes[0] for each in examples]
 
     def _load(self, site: Path, plan: Plan, *, is_external: bool = False):
-        """Read a data set as its trainer does. Each picture's features are computed once, and kept in a file."""
+        """Read a dataset as its trainer does. Each picture's features are computed once, and kept in a file."""
         stored = self.folder / "features.pickle"
         if not self._features:
             self._compute = FrozenFeatures(plan, find_weights(DINOV2_SMALL), torch.device("cpu"))

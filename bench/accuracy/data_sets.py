@@ -1,4 +1,4 @@
-"""The public data sets of `bench hospitals`, each divided into sites and test patients."""
+"""The public datasets of `bench hospitals`, each divided into sites and test patients."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ def hold_out_test_patients(source: Path, folder: Path) -> Path:
 
 
 def make_sites(source: Path, folder: Path) -> Path:
-    """Divide a data set by patient into the sites and a test set; return their folder."""
+    """Divide a dataset by patient into the sites and a test set; return their folder."""
     options = ("--shares", ",".join(map(str, SHARES.values())), "--test", _UNEQUAL_TEST_SHARE)
     cpu_seconds(*FEDWARD, "data", "split", with_patients(source, folder), folder / "sites", *options)
     return folder / "sites"
 
 
 def with_patients(source: Path, folder: Path) -> Path:
-    """Return the data set, or a copy in `folder` that declares its patients."""
+    """Return the dataset, or a copy in `folder` that declares its patients."""
     if not (source / "dataset.json").exists():
         return source
     document = json.loads((source / "dataset.json").read_bytes())
     if document.get("name") == "Hippocampus":
-        # Its cases 2k - 1 and 2k appear to be the two sides of one person, which the data set does not declare.
+        # Its cases 2k - 1 and 2k appear to be the two sides of one person, which the dataset does not declare.
         names = [case.name for case in find_cases(source).cases]
         document["patients"] = {name: f"person-{(int(name[-3:]) + 1) // 2}" for name in names}
         source = shutil.copytree(source, folder / "source", copy_function=shutil.copyfile)
@@ -58,12 +58,12 @@ def files_of(case: Case) -> dict[str, str]:
 
 
 def hospitals_in(source: Path) -> list[Path]:
-    """Return the data sets in a folder."""
+    """Return the datasets in a folder."""
     return sorted(path.parent for path in source.glob("*/dataset.json"))
 
 
 def of_hospitals(source: Path, folder: Path) -> Sites:
-    """Make a site of each data set in `source`."""
+    """Make a site of each dataset in `source`."""
     return {each.name: hold_out_test_patients(each, folder / each.name) for each in hospitals_in(source)}
 
 

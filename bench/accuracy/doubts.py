@@ -1,7 +1,7 @@
 """How well `fedward predict` points out poor results, and scans of another kind.
 
-`python -m bench doubts OUT SOURCE [ARM]` takes the folder that `bench hospitals` has written for one data set, and the
-folder above the public data sets. ARM is `federated` by default. With an arm such as `without-spain`, the hospital
+`python -m bench doubts OUT SOURCE [ARM]` takes the folder that `bench hospitals` has written for one dataset, and the
+folder above the public datasets. ARM is `federated` by default. With an arm such as `without-spain`, the hospital
 that did not train gets a row of its own.
 """
 
@@ -64,7 +64,7 @@ def of_run(run: Path, data: Path, source: Path) -> Iterator[Row]:
     Args:
         run: the --out folder of a finished run.
         data: has the test patients of each hospital in HOSPITAL/test.
-        source: the folder above the public data sets.
+        source: the folder above the public datasets.
     """
     plan = read_plan(run)
     tests = {path.parent.name: path for path in sorted(data.glob("*/test"))}
@@ -124,7 +124,7 @@ def of_results(results: Sequence[Result]) -> Iterator[Row]:
 
 
 def write_other_kinds(kinds: Sequence[Path], plan: Plan, folder: Path) -> Iterator[str]:
-    """Write scans of other data sets in a form that the model accepts, and yield their names.
+    """Write scans of other datasets in a form that the model accepts, and yield their names.
 
     A model for pictures gets the middle slice of each volume. A model with several channels gets the scan in each.
     Volumes get few slices and the model's own spacing, because a whole CT at that spacing could take a minute.

@@ -1,11 +1,11 @@
 """Real institutions train together, pooled and each alone.
 
-`python -m bench hospitals DIR [OUT [ARMS [FIELD=VALUE...]]]` takes a folder with one data set for each hospital, and
+`python -m bench hospitals DIR [OUT [ARMS [FIELD=VALUE...]]]` takes a folder with one dataset for each hospital, and
 runs `fedward compare` on it. ARMS are among `pooled`, `alone` and `plain`, such as `pooled,alone`. Fields such as
 `rounds.count=15` shorten the federation's training, and the other arms follow it. Run it again to resume. OUT
 (out/hospitals by default) gets the comparison.
 
-DIR can also be the folder above the public data sets of `data_sets.py`. ARMS are then patterns of their names, and
+DIR can also be the folder above the public datasets of `data_sets.py`. ARMS are then patterns of their names, and
 `table.md` has one row for the federation on each.
 """
 
@@ -61,7 +61,7 @@ def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*", *field
     if source and any(Path(source, name).is_dir() for name, _ in DATA_SETS.values()):
         return of_data_sets(Path(source), folder, wanted, settings)
     if not source or len(hospitals_in(Path(source))) < 2:
-        sys.exit("name a folder with a data set for each hospital: python -m bench hospitals brain-tumour")
+        sys.exit("name a folder with a dataset for each hospital: python -m bench hospitals brain-tumour")
     return of_arms(of_hospitals(Path(source), folder / "data"), folder, wanted, settings)
 
 
@@ -74,7 +74,7 @@ def is_among(name: str, patterns: str) -> bool:
 
 
 def of_data_sets(source: Path, folder: Path, wanted: str, settings: Mapping[str, Any]) -> Iterator[Row]:
-    """Train the federation on each data set that is there."""
+    """Train the federation on each dataset that is there."""
     lines = ["| data | sites | test patients | network | CPU minutes | Dice (95 % interval) |", "|---" * 6 + "|"]
     for name, (data, make_sites) in DATA_SETS.items():
         out = folder / name
@@ -92,7 +92,7 @@ def of_data_sets(source: Path, folder: Path, wanted: str, settings: Mapping[str,
 
 
 def of_arms(sites: Sites, folder: Path, wanted: str, settings: Mapping[str, Any]) -> Iterator[Row]:
-    """Train the federation on one data set, and the arms to compare it with. All take the same number of steps."""
+    """Train the federation on one dataset, and the arms to compare it with. All take the same number of steps."""
     tests = {f"{name}-test": path for name, path in test_folders(sites).items()}
     common = {"sites": sites, "external_sites": tests, "out": folder}
     first = api.compare(variants={FEDERATED: settings}, only=[FEDERATED], **common)

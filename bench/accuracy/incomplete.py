@@ -1,6 +1,6 @@
 """Train on data as hospitals have them: with only every third slice drawn, or without one sequence.
 
-`python -m bench incomplete DATA [OUT [NAMES]]` takes the folder above the public data sets. The trainings on complete
+`python -m bench incomplete DATA [OUT [NAMES]]` takes the folder above the public datasets. The trainings on complete
 data are those of `bench hospitals DATA OUT`, and are reused. Test patients always keep their complete masks.
 """
 
@@ -31,7 +31,7 @@ _FLAIR = "t2f"
 
 def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*") -> Iterator[Row]:
     if not source:
-        sys.exit("name the folder above the data sets: python -m bench incomplete DATA")
+        sys.exit("name the folder above the datasets: python -m bench incomplete DATA")
     measures = {"heart": _sparse, "head-neck": _sparse, "hippocampus": _sparse, "brain": _without_sequence}
     for name, measure in measures.items():
         data, make_sites = DATA_SETS[name]

@@ -1,6 +1,6 @@
-"""Spoil the labels of public data sets, train on them, and count what Fedward notices.
+"""Spoil the labels of public datasets, train on them, and count what Fedward notices.
 
-`python -m bench labels DATA [OUT [RUNS]]` takes the folder above the data sets of `data_sets.py`. RUNS are shell
+`python -m bench labels DATA [OUT [RUNS]]` takes the folder above the datasets of `data_sets.py`. RUNS are shell
 patterns such as `heart-*,*-clean`. Run it again to resume. OUT (out/labels by default) gets the data and the runs.
 """
 
@@ -29,7 +29,7 @@ from fedward_server.journal import read_events
 from fedward_server.state import JobState, replay
 
 DIAGNOSIS = "diagnosis"
-"""This study classifies the ultrasound pictures. The others segment the data set of their name."""
+"""This study classifies the ultrasound pictures. The others segment the dataset of their name."""
 STUDIES = {
     "ultrasound": {"cairo": REPLACED, "poland": "MasksWider", "spain": "MasksMirrored"},
     "heart": {"dilated": REPLACED, "hypertrophic": "LabelsSwapped", "normal": "MasksWider", "right": REPLACED},
@@ -44,7 +44,7 @@ _TOP_SHARE = 0.1
 
 def rows(source: str = "", out: str = "out/labels", wanted: str = "*") -> Iterator[Row]:
     if not source:
-        sys.exit("name the folder above the data sets: python -m bench labels DATA")
+        sys.exit("name the folder above the datasets: python -m bench labels DATA")
     for study, spoiled in STUDIES.items():
         data, make_sites = _DATA_SETS[study]
         for kind, faults in (("spoiled", spoiled), ("clean", {})):

@@ -1,6 +1,6 @@
 """Five heart diagnoses from the volumes that a federated segmentation measures.
 
-`python -m bench measurements DIR [OUT]` takes the folder above the data sets of ACDC's hearts, and runs the steps of
+`python -m bench measurements DIR [OUT]` takes the folder above the datasets of ACDC's hearts, and runs the steps of
 examples/classification/measurements.py. Run it again to resume. OUT is out/measurements by default.
 """
 
@@ -32,7 +32,7 @@ _PER_DIAGNOSIS = 20
 
 def rows(source: str = "", out: str = "out/measurements") -> Iterator[Row]:
     if not source:
-        sys.exit("name the folder above the heart data sets: python -m bench measurements heart")
+        sys.exit("name the folder above the heart datasets: python -m bench measurements heart")
     folder = Path(out).resolve()
     data, segmentation, diagnosis = (folder / name for name in ("data", "segmentation", "diagnosis"))
     if not data.exists():

@@ -1,6 +1,6 @@
 """How well a model's statistics tell the scans that trained it from other scans of the same hospitals.
 
-`python -m bench membership SOURCE` takes the folder above the public data sets. Each row is the mean AUC over random
+`python -m bench membership SOURCE` takes the folder above the public datasets. Each row is the mean AUC over random
 draws of the patients. An attacker has the scan in question, and with "references" further scans of those hospitals.
 """
 
@@ -52,7 +52,7 @@ Attacks = Iterator[tuple[str, np.ndarray]]
 
 def rows(source: str = "") -> Iterator[Row]:
     if not Path(source, "breast-ultrasound").is_dir():
-        sys.exit("name the folder above the public data sets: python -m bench membership SOURCE")
+        sys.exit("name the folder above the public datasets: python -m bench membership SOURCE")
     pictures, masks, classes = read_ultrasound(Path(source, "breast-ultrasound"))
     describe = ScanFeatures(find_encoder())
     features = np.stack([describe(each[None]) for each in pictures])

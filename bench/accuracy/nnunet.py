@@ -1,6 +1,6 @@
 """Compare the effort `full` at the sites with nnU-Net on their pooled training patients.
 
-`python -m bench nnunet DIR [OUT [SETS [ARMS]]]` takes the folder above the public data sets of `data_sets.py`. SETS and
+`python -m bench nnunet DIR [OUT [SETS [ARMS]]]` takes the folder above the public datasets of `data_sets.py`. SETS and
 ARMS are shell patterns, such as `heart` and `nnunet,full`. OUT (out/nnunet by default) keeps each finished training,
 so that a second call repeats none.
 
@@ -35,11 +35,11 @@ ROUNDS = 30
 
 @dataclass(frozen=True)
 class Contest:
-    """What both sides get on one data set.
+    """What both sides get on one dataset.
 
     Attributes:
         configuration: of nnU-Net.
-        labels: how many the data set has.
+        labels: how many the dataset has.
         narrowing: the divisor of nnU-Net's filters, so that a CPU can train it.
         batch_size: crops in a step.
         steps: of all sites together.

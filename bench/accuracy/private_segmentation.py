@@ -1,6 +1,6 @@
 """Segmentation of real hospitals' data with differential privacy for each patient, over several draws of the noise.
 
-`python -m bench private_segmentation DIR [OUT [ARMS [DRAWS]]]` takes a folder with a data set for each site, and their
+`python -m bench private_segmentation DIR [OUT [ARMS [DRAWS]]]` takes a folder with a dataset for each site, and their
 test patients in `test`. Without that folder, a quarter of each site's patients is set aside. `automatic` sets nothing
 but ε, and with `shared` the sites also share the noise. The rounds of each plan are repeated in this process, on
 features that are computed once. Masks and rounding of secure aggregation are left out.

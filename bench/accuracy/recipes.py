@@ -1,4 +1,4 @@
-"""Compare the rules for many and for unequal sites with their alternatives, on small versions of three data sets.
+"""Compare the rules for many and for unequal sites with their alternatives, on small versions of three datasets.
 
 `python -m bench recipes DATA [OUT [SEEDS [QUESTIONS]]]` takes the folder of the public data, and lists such as `0,1,2`
 and `roots,pooled`. Each question pairs two trainings with the same seed, and prints the mean gain of the alternative in
@@ -83,7 +83,7 @@ class Question:
     """An alternative to the automatic plan of a job.
 
     Attributes:
-        deals: The sites. They take turns, so that each data set meets each of three deals once in three seeds.
+        deals: The sites. They take turns, so that each dataset meets each of three deals once in three seeds.
         job: The settings of both trainings.
         change: The further settings of the alternative.
         other_deal: The alternative's sites, if it has other ones.
@@ -134,7 +134,7 @@ def rows(source: str = "", out: str = "out/recipes", seeds: str = "0,1,2", wante
 
 
 class Study:
-    """One data set, whose training cases can be dealt to any sites."""
+    """One dataset, whose training cases can be dealt to any sites."""
 
     def __init__(self, folder: Path, out: Path, cache: Cache) -> None:
         self.name = folder.name

@@ -15,7 +15,7 @@ invitation:
   # Existing Secret with the key token, instead of the token above.
   existingSecret: ""
 
-# What the hospital allows: data sets, GPUs, privacy, approval. No job runs without a policy. Start from
+# What the hospital allows: datasets, GPUs, privacy, approval. No job runs without a policy. Start from
 # examples/data.yaml. `kubectl explain sitepolicy.spec` lists all fields.
 policy: {}
 
@@ -53,7 +53,7 @@ gateway:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 2Gi}
 
-# Counts the usable cases of each data set. For the resources of training, see limits in the policy.
+# Counts the usable cases of each dataset. For the resources of training, see limits in the policy.
 inspection:
   resources:
     requests: {cpu: 500m, memory: 512Mi}

@@ -315,8 +315,8 @@ def compare(
     The arguments that are not listed here are those of `run`, and apply to all variants.
 
     Args:
-        source: as for `run`, or one data set if `sites` is a number.
-        sites: as for `run`, or the number of sites into which the data set `source` is divided.
+        source: as for `run`, or one dataset if `sites` is a number.
+        sites: as for `run`, or the number of sites into which the dataset `source` is divided.
         variants: further federated trainings by name, such as `{"fedprox": {"training.proximal": 0.01}}`.
         variants_file: a YAML file whose variants replace `federated`, `pooled` and `alone`.
         only: the names of the variants to compare, in which * stands for any text; by default all.
@@ -395,7 +395,7 @@ def predict(
         inputs: a scan, a folder of scans or a DICOM export, or a list of these.
         out: the folder for the results.
         labels: the regions to write and their values, as for `--label`; a later one covers an earlier one.
-        labels_from: a data set whose label values to use.
+        labels_from: a dataset whose label values to use.
         overwrite: whether to replace earlier results in `out`.
         rules: a file with the rules of `fedward data import` that choose the DICOM series.
         rtstruct: whether a DICOM scan also gets an RT Structure Set.

@@ -1,4 +1,4 @@
-"""The hospital's pictures as a PyTorch data set, for the three programs in this folder."""
+"""The hospital's pictures as a PyTorch dataset, for the three programs in this folder."""
 
 import torch
 from torch import nn

@@ -11,7 +11,7 @@ CONFIGURATION = "3d_fullres"
 
 
 def prepare(data, folder):
-    """Let nnU-Net find a data set in the layout of the Medical Segmentation Decathlon, and return its description."""
+    """Let nnU-Net find a dataset in the layout of the Medical Segmentation Decathlon, and return its description."""
     for kind in ("raw", "preprocessed", "results"):
         os.environ[f"nnUNet_{kind}"] = str(folder / kind)
         (folder / kind / NAME).mkdir(parents=True, exist_ok=True)

@@ -31,7 +31,7 @@ DEVICE = torch.device("cuda" if torch.cuda.is_available() else "cpu")
 
 
 def load_cases(folder):
-    """Return the training and the validation cases of a Decathlon data set, with full paths."""
+    """Return the training and the validation cases of a Decathlon dataset, with full paths."""
     listed = json.loads((folder / "dataset.json").read_text())["training"]
     cases = [{name: str(folder / path) for name, path in case.items()} for case in listed]
     held_out = max(1, len(cases) // 5)

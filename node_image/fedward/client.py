@@ -77,7 +77,7 @@ class Federation:
 
     Attributes:
         site: this site's name.
-        data: the folder of this site's data set, read-only.
+        data: the folder of this site's dataset, read-only.
         training_cases: shown at the hub; 0 if unknown. Without secure aggregation, `submit` refuses a larger number of
             samples. The hub receives this and the next three when the iteration begins, which marks the site as ready.
         validation_cases: weight of this site's metrics; with 0 each site counts the same.
@@ -113,7 +113,7 @@ class Federation:
         check it.
 
         Raises:
-            RefusedError: the data set lacks the job's channels, labels or classes, or has no case to train on.
+            RefusedError: the dataset lacks the job's channels, labels or classes, or has no case to train on.
         """
         from fedward_imaging.programs.cases import load_cases
 
@@ -134,7 +134,7 @@ class Federation:
         since, and those who have opted out, are in none of the lists.
 
         Args:
-            cases: anything, such as files or positions in a data set.
+            cases: anything, such as files or positions in a dataset.
             patients: each case's patient, as text or a whole number.
 
         Raises:

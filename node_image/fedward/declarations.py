@@ -1,4 +1,4 @@
-"""Match the cases that a training program has listed by itself with the cases of the hospital's data set.
+"""Match the cases that a training program has listed by itself with the cases of the hospital's dataset.
 
 The hospital declares each case's patient and split, and whether it is excluded. A match applies these declarations to
 the program's case.
@@ -22,7 +22,7 @@ _MOST_FILES = 32
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """The patient and split that a hospital has given one case of its data set, and whether the case is excluded.
+    """The patient and split that a hospital has given one case of its dataset, and whether the case is excluded.
 
     Attributes:
         has_patient: The hospital has named the case's patient. Otherwise `patient` is just the case's name.
@@ -45,9 +45,9 @@ class Declared:
 
 
 class Declarations:
-    """The cases of one data set with the patients, splits and exclusions that the hospital has declared.
+    """The cases of one dataset with the patients, splits and exclusions that the hospital has declared.
 
-    It has no cases if Fedward cannot read the data set's layout.
+    It has no cases if Fedward cannot read the dataset's layout.
 
     Attributes:
         opt_outs: For each line of the hospital's opt-out lists, the patients of these cases whom it identifies.

@@ -34,7 +34,7 @@ class GivenCase:
 
 
 def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarations: Declarations) -> list[GivenCase]:
-    """Match each of a program's cases with a case of the hospital's data set, where that is possible.
+    """Match each of a program's cases with a case of the hospital's dataset, where that is possible.
 
     `patients` has the program's name for each case's patient. If it is None, the hospital's patients are used, and an
     unmatched case counts as a separate patient.
@@ -118,7 +118,7 @@ def groups_of(cases: Sequence[GivenCase]) -> list[str]:
 
 
 def files_of(case: object, data: Path) -> list[Path]:
-    """Return the paths in a training program's `case` that lie below the data set's folder, `data`."""
+    """Return the paths in a training program's `case` that lie below the dataset's folder, `data`."""
     return [path for path in map(Path, paths_in(case)) if path.is_relative_to(data)]
 
 

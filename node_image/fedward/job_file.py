@@ -22,7 +22,7 @@ class Job:
     Attributes:
         plan: the job's plan (`fedward_protocol.plan.Plan`) as JSON, with names such as `localEpochs`.
         site: the site's name; empty at the hub.
-        folders: the data sets' folders, mounted read-only; none at the hub.
+        folders: the datasets' folders, mounted read-only; none at the hub.
         state: a folder that survives a restart of the program; everything in it may be lost.
         socket: where the trainer agent listens; None at the hub, and for a program that runs alone.
         initial: the file for the first model; None at a site.
@@ -43,7 +43,7 @@ class Job:
 
     @property
     def data(self) -> Path | None:
-        """The data set's folder; None at the hub, where the program runs without data."""
+        """The dataset's folder; None at the hub, where the program runs without data."""
         return self.folders[0] if self.folders else None
 
     @property

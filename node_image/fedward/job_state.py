@@ -1,4 +1,4 @@
-"""Find a job's state folder. Code that reads data sets uses this instead of `Job`, which itself reads data sets."""
+"""Find a job's state folder. Code that reads datasets uses this instead of `Job`, which itself reads datasets."""
 
 from __future__ import annotations
 

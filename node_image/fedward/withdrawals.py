@@ -49,7 +49,7 @@ def match_withdrawals(cases: Sequence[GivenCase], declarations: Declarations) ->
 def check_enforced(cases: Sequence[GivenCase], declarations: Declarations, unsettled: Iterable[Line]) -> None:
     """Raise an error if a patient who has opted out may be among the cases that Fedward cannot identify.
 
-    These are the cases that the training program has listed, and that match no case of the hospital's data set.
+    These are the cases that the training program has listed, and that match no case of the hospital's dataset.
 
     Args:
         cases: the program's cases.
@@ -85,7 +85,7 @@ def not_enforceable(lines: Iterable[Line]) -> RefusedError:
     detail = (
         f"{Objection(Doubt.NOBODY, ordered, frozenset()).places}: the opt-out cannot be enforced, because the "
         "program's cases do not show whose they are; use federation.cases(), or list the cases by their files. "
-        "Or remove the patient from the data set, and then start the line with #"
+        "Or remove the patient from the dataset, and then start the line with #"
     )
     return RefusedError(Reason.DATASET_UNREADABLE, detail)
 

@@ -1,4 +1,4 @@
-"""The long phases in which this process is, such as reading a data set, and how far they have come.
+"""The long phases in which this process is, such as reading a dataset, and how far they have come.
 
 The code that works only counts its steps. A command that shows progress looks at the counts from another thread, so it
 also notices a phase that stands still.

@@ -95,10 +95,10 @@ _SITE: Gauges = {
     "site_job_queue_position": ("A job's place among those that wait for a slot", _JOB),
     "policy_ready": ("1 if there is exactly one valid SitePolicy", ()),
     "policy_budget_epsilon": (
-        "Privacy budget of a data set in the policy; infinite without limit",
+        "Privacy budget of a dataset in the policy; infinite without limit",
         ("dataset", "unit"),
     ),
-    "dataset_cases": ("Cases found by the last inspection of a data set", ("dataset",)),
+    "dataset_cases": ("Cases found by the last inspection of a dataset", ("dataset",)),
     "gpus_allowed": ("GPUs that the policy allows for all trainers together", ()),
     "gpus_used": ("GPUs that trainers use", ()),
 }

@@ -58,7 +58,7 @@ STATISTICS = "fedward.io/statistics"
 PRIVACY_LOSS = "fedward.io/privacy-loss"
 """On the ConfigMap of a plan: the ε that it gives each patient."""
 INSPECT = "fedward.io/inspect"
-"""On a SitePolicy: changing the value starts a new inspection of all data sets."""
+"""On a SitePolicy: changing the value starts a new inspection of all datasets."""
 RENEW_STATISTICS = "fedward.io/renew-statistics"
 """On a SitePolicy: the code of one change of a dataset's statistics, which the hospital lets the hub see."""
 

@@ -100,7 +100,7 @@ GPU_NEEDED = "GpuNeeded"
 # The sites' updates
 UNUSUAL_UPDATES = "UnusualUpdates"
 
-# Data sets
+# Datasets
 PROBLEMS_FOUND = "ProblemsFound"
 WARNINGS_FOUND = "WarningsFound"
 OPT_OUTS_UNREADABLE = "OptOutsUnreadable"

@@ -1,4 +1,4 @@
-"""Automatic configuration: fill in a job's missing settings from the statistics of the sites' data sets.
+"""Automatic configuration: fill in a job's missing settings from the statistics of the sites' datasets.
 
 This package is internal, and offers programs nothing. CONTRIBUTING.md says how its released names are kept.
 """

@@ -60,7 +60,7 @@ def inherit(
     Args:
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept.
         earlier: the model of `model.initial`; None if nothing is known about it.
-        sites: the statistics of the job's data set, as far as they are known.
+        sites: the statistics of the job's dataset, as far as they are known.
         capabilities: what the job can count on, which decides whether it can keep a threshold.
         has_sites_of_0_3: an older way to limit `capabilities` to those of a site of version 0.3.
 

@@ -52,7 +52,7 @@ def configure(
     """Complete a job of a built-in task.
 
     Args:
-        statistics: The statistics of each site's data set, by the site's name. Their order does not matter.
+        statistics: The statistics of each site's dataset, by the site's name. Their order does not matter.
         given: The job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
         effort: "quick" for minutes on a CPU, "full" for a long training on GPUs.
         task: The job's built-in task; None stands for segmentation, as in a plan.

@@ -118,7 +118,7 @@ class TokenSubject(Frozen):
 class JobToken(Frozen):
     """The site operator's permission for one trainer to work on one attempt of a job.
 
-    It names the plan, site, data set and aggregator, and carries the limits of the hospital's policy for the gateway.
+    It names the plan, site, dataset and aggregator, and carries the limits of the hospital's policy for the gateway.
     """
 
     token_id: Annotated[str, Field(min_length=1, max_length=64)]

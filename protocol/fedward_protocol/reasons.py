@@ -122,7 +122,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.NETWORK_OPEN: "the cluster does not enforce network policies on all of a trainer's traffic",
     Reason.DATASET_EMPTY: "the dataset has no usable training case",
     Reason.DATASET_FORMAT_UNKNOWN: "the folder's layout is unknown",
-    Reason.DATASET_UNREADABLE: "the data set's folder cannot be opened",
+    Reason.DATASET_UNREADABLE: "the dataset's folder cannot be opened",
     Reason.LABEL_MISSING: "a case has no label map",
     Reason.LABEL_CONVENTION: "the labels found do not fit the label convention",
     Reason.CASE_UNREADABLE: "a case could not be read",

@@ -54,7 +54,7 @@ def hub_with_crds(hub):
 
 @pytest.fixture(scope="module")
 def north(hub_with_crds, tmp_path_factory):
-    """A hospital that has joined, and whose data set is inspected. The test of leaving ends it, and so comes last."""
+    """A hospital that has joined, and whose dataset is inspected. The test of leaving ends it, and so comes last."""
     with new_hospital(hub_with_crds, tmp_path_factory.mktemp("north")) as hospital:
         site = prepare(hospital, "--approval", "manual").site
         template, install, pods, _, doctor = commands(JOINING, "Install and check")

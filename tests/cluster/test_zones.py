@@ -69,7 +69,7 @@ class Cluster:
         self.add_worker()
         counts = Inspection(cases=115, labelled=115, complete=115)
         end_inspection(self.federation, self.site, Report(counts, {}, statistics()))
-        wait_until("a valid data set", lambda: self.datasets()["status"] == "True")
+        wait_until("a valid dataset", lambda: self.datasets()["status"] == "True")
 
     def datasets(self):
         status = policy_of(self.federation, self.site).get("status", {})

@@ -123,7 +123,7 @@ def test_prometheus_discovers_every_component_by_its_annotations(trained, promet
 NO_DATA = {
     "federation": {"Firing alerts"},
     # The job has no privacy filter, and no site a real GPU.
-    "job": {"Privacy loss of whole data sets (ε)", "GPU utilisation"},
+    "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation"},
     "site": {"Filter duration", "GPU utilisation", "GPU memory", "Loss scale"},
 }
 ONLY_WHILE_IT_TRAINS = {"Throughput", "Training loss", "Waiting for data"}

@@ -36,7 +36,7 @@ IMPORT = ROOT / "examples/import-job.yaml"
 
 @pytest.fixture
 def hospitals(federation):
-    """South and west with empty claims. Afterwards they have only their earlier data set."""
+    """South and west with empty claims. Afterwards they have only their earlier dataset."""
     sites = [federation.sites[name] for name in CLAIMS]
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "100Mi"}}}
     for site in sites:
@@ -220,7 +220,7 @@ def kubectl(site, *arguments, manifest=None):
 
 
 def offering(site, *more):
-    """Return Helm's option for a site's usual data sets and these."""
+    """Return Helm's option for a site's usual datasets and these."""
     return "--set-json", f"policy.datasets={json.dumps([*policy(site)['datasets'], *more])}"
 
 

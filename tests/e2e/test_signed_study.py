@@ -19,7 +19,7 @@ from fedward_protocol.tensors import read_tensors
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 
 PHANTOM_PATIENT = "BraTS-GLI-"
-"""The name of each patient of the data set brats begins like this."""
+"""The name of each patient of the dataset brats begins like this."""
 
 
 @pytest.fixture

@@ -37,7 +37,7 @@ tests:
   - {series: 'fedward_gateway_certificate_not_after_timestamp_seconds', values: 605399x400}
   - {series: 'fedward_gateway_volume_free_bytes{volume="state"}', values: 20x9 5x400}
   - {series: 'fedward_gateway_volume_size_bytes{volume="state"}', values: 100x400}
-  # The data set "unlimited" has no budget.
+  # The dataset "unlimited" has no budget.
   - {series: 'fedward_gateway_spent_epsilon{dataset="brats",unit="update"}', values: 8x9 9.5x400}
   - {series: 'fedward_gateway_budget_epsilon{dataset="brats",unit="update"}', values: 10x400}
   - {series: 'fedward_gateway_spent_epsilon{dataset="unlimited",unit="update"}', values: 1000x400}

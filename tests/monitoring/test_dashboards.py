@@ -21,7 +21,7 @@ NO_DATA = ("No data", "No data from an aggregator", [])
 FAILED = ["Failed", "QuorumLost"]
 FOREIGN = "foreign code, which Fedward cannot check"
 NO_NOISE = ("not bounded", "no noise for each patient")
-WHOLE_DATA_SETS = "Privacy loss of whole data sets (ε)"
+WHOLE_DATA_SETS = "Privacy loss of whole datasets (ε)"
 
 
 def gaussian_epsilon(mu, delta):

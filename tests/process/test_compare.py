@@ -49,7 +49,7 @@ def rows_of(table):
 
 
 def cases_of(run, split):
-    """Return the site and the name of each case of a split. A pooled data set has both in the case's name."""
+    """Return the site and the name of each case of a split. A pooled dataset has both in the case's name."""
     tables = run.glob("run/trainers/*/cases.csv")
     rows = ((table.parent.name, row) for table in tables for row in rows_of(table) if row["split"] == split)
     return {tuple(row["case"].split("/")) if "/" in row["case"] else (site, row["case"]) for site, row in rows}

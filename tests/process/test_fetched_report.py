@@ -170,7 +170,7 @@ def test_report_and_tracker_have_the_same_findings_each_with_its_own_code(ran, t
 
 def test_the_commands_show_the_plan_and_the_scores_of_a_clusters_job(ran, tmp_path, monkeypatch):
     cluster = Cluster(ran[0], tmp_path / "volume")
-    choices = [{"field": "rounds.count", "value": "3", "reason": "the data set is small"}]
+    choices = [{"field": "rounds.count", "value": "3", "reason": "the dataset is small"}]
     cluster.job["status"]["choices"] = choices
     plan = cluster.volume / "plan.json"
     (tmp_path / "configmap").write_text(json.dumps({"data": {"plan.json": plan.read_text()}}))

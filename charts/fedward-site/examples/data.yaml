@@ -1,4 +1,4 @@
-# Data sets that the hospital provides, and the rules for training on them.
+# Datasets that the hospital provides, and the rules for training on them.
 # Apply with: helm upgrade --install fedward-site charts/fedward-site -n fedward -f north.yaml -f data.yaml
 # `kubectl explain sitepolicy.spec` describes all fields.
 # imageRegistry: registry.hospital.example/fedward      # where you pushed the images

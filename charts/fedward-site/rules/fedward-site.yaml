@@ -136,7 +136,7 @@ groups:
 
   - alert: FedwardBudgetNearlySpent
     # The last values bridge a restart. After an update without a guarantee, a budget lets none leave.
-    # The gateway's budgets count only without the operator's: it keeps those of data sets that the policy has dropped.
+    # The gateway's budgets count only without the operator's: it keeps those of datasets that the policy has dropped.
     expr: |-
       clamp_max(
         (1e9 * (max by (namespace, site, dataset, unit) (last_over_time(fedward_gateway_unbounded[15m])) == 1)
@@ -147,7 +147,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The privacy budget of {{ $labels.dataset }} is almost spent
-      description: '{{ $value | humanizePercentage }} is spent. When the budget is spent, no update trained on this data set leaves the site.'
+      description: '{{ $value | humanizePercentage }} is spent. When the budget is spent, no update trained on this dataset leaves the site.'
       runbook_url: docs/reference/alerts.md#fedwardbudgetnearlyspent
 
   - alert: FedwardLedgerBehind

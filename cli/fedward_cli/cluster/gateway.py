@@ -32,7 +32,7 @@ class LedgerDoubtfulError(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """The privacy budget that jobs have spent on a data set.
+    """The privacy budget that jobs have spent on a dataset.
 
     `updates` is the ε of the gateway's noise on whole updates, and `patients` is the ε of a single patient. Once an
     update has been sent without a privacy guarantee, `updates` is None and `patients` is infinite.
@@ -44,7 +44,7 @@ class Spent:
 
 @dataclass(frozen=True, slots=True)
 class JobLosses:
-    """What each job has spent of the budget for a data set's patients, and what unfinished ones plan, by uid."""
+    """What each job has spent of the budget for a dataset's patients, and what unfinished ones plan, by uid."""
 
     spent: Mapping[str, JobLoss]
     reserved: Mapping[str, JobLoss]
@@ -94,7 +94,7 @@ def copy_log(namespace: str | None, out: Path) -> None:
 
 
 def spent(namespace: str | None, dataset: str, budget: Budget | None, same_patients: Sequence[str] = ()) -> Spent:
-    """Return the ε that a data set and the data sets in `same_patients` have spent together.
+    """Return the ε that a dataset and the datasets in `same_patients` have spent together.
 
     Raises:
         LedgerDoubtfulError: the ledger may show too little.
@@ -107,7 +107,7 @@ def spent(namespace: str | None, dataset: str, budget: Budget | None, same_patie
 
 
 def job_losses(namespace: str | None, dataset: str, same_patients: Sequence[str] = ()) -> JobLosses:
-    """Return the losses of the jobs on a data set and on the data sets in `same_patients`.
+    """Return the losses of the jobs on a dataset and on the datasets in `same_patients`.
 
     Raises:
         ClusterError: the gateway cannot be asked, or is older than 0.7.

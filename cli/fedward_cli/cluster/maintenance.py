@@ -64,7 +64,7 @@ def settle(
     """Have a gateway add to its privacy ledger all spending that its audit log records, so that it may send again.
 
     `copies` are folders with exports or archives of the log, whose records count too. `successors` maps each removed
-    data set to its new name, or to None if its patients are in no other data set. With `accept_loss`, the gateway
+    dataset to its new name, or to None if its patients are in no other dataset. With `accept_loss`, the gateway
     resumes although a part of the log, or the key of its pseudonyms, is lost.
 
     Raises:

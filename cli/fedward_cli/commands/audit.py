@@ -114,11 +114,11 @@ def settle(
     ] = None,
     renamed: Annotated[
         list[str] | None,
-        typer.Option(metavar="OLD=NEW", help="Move what a data set has spent to its new name. Repeatable."),
+        typer.Option(metavar="OLD=NEW", help="Move what a dataset has spent to its new name. Repeatable."),
     ] = None,
     retired: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME", help="A removed data set whose patients are in no other one. Repeatable."),
+        typer.Option(metavar="NAME", help="A removed dataset whose patients are in no other one. Repeatable."),
     ] = None,
     accept_loss: Annotated[
         bool, typer.Option("--accept-loss", help="Go on although a part of the log, or the cohort key, is lost.")
@@ -132,7 +132,7 @@ def settle(
     for pair in renamed or ():
         old, _, new = pair.partition("=")
         if not (old and new) or old in successors:
-            raise InputError(f"--renamed {pair}: write OLD=NEW, and name each data set once")
+            raise InputError(f"--renamed {pair}: write OLD=NEW, and name each dataset once")
         successors[old] = new
     outcome = maintenance.settle(namespace, copies or (), successors, reason, accept_loss=accept_loss)
     typer.echo(describe_site_event("settled", outcome.recorded))
@@ -158,7 +158,7 @@ def patient(
     erase: Annotated[bool, typer.Option("--erase", help="Erase the copies, and record that in the audit log.")] = False,
     only: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME", help="The data set, or a run's site, if several have that name. Repeatable."),
+        typer.Option(metavar="NAME", help="The dataset, or a run's site, if several have that name. Repeatable."),
     ] = None,
     import_state: Annotated[
         Path | None,

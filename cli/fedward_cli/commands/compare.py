@@ -34,7 +34,7 @@ def compare(
     source: Annotated[
         Path | None,
         typer.Argument(
-            help="A folder of sites as `data split` writes it, one data set with --sites, a job file, or a training "
+            help="A folder of sites as `data split` writes it, one dataset with --sites, a job file, or a training "
             "program."
         ),
     ] = None,
@@ -42,7 +42,7 @@ def compare(
     sites: Sites = None,
     simulated_sites: Annotated[
         int | None,
-        typer.Option("--sites", metavar="NUMBER", help="Divide one data set into equal sites; see also `data split`."),
+        typer.Option("--sites", metavar="NUMBER", help="Divide one dataset into equal sites; see also `data split`."),
     ] = None,
     added: Annotated[
         list[str] | None,

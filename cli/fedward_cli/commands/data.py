@@ -12,7 +12,7 @@ from fedward_cli.errors import FAILED, InputError
 from fedward_imaging.progress import phase, steps_as_phases
 
 data = typer.Typer(
-    no_args_is_help=True, help="Import DICOM or annotations, check data sets, and split one into simulated hospitals."
+    no_args_is_help=True, help="Import DICOM or annotations, check datasets, and split one into simulated hospitals."
 )
 
 Layout = Annotated[str, typer.Option("--format", help="Layout of the folder, as in data.format.")]
@@ -35,7 +35,7 @@ def register(app: typer.Typer) -> None:
 @data.command("import")
 def import_dicom(
     source: Annotated[str, typer.Argument(help="A folder, a zip archive or a DICOMweb address. It is only read.")],
-    out: Annotated[Path | None, typer.Argument(help="The data set: a new folder, or an earlier import's.")] = None,
+    out: Annotated[Path | None, typer.Argument(help="The dataset: a new folder, or an earlier import's.")] = None,
     rules: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Which series are channels, and which structures are labels.")
     ] = None,
@@ -71,7 +71,7 @@ def import_dicom(
         bool, typer.Option("--allow-http-password", help="For a PACS: send the password of ~/.netrc unencrypted.")
     ] = False,
 ) -> None:
-    """Turn DICOM or an annotation tool's export into a data set. Exits with 1 if something is not imported.
+    """Turn DICOM or an annotation tool's export into a dataset. Exits with 1 if something is not imported.
 
     DICOM needs contours or a table of classes; run it again to resume, or to add new studies. Annotations are those of
     COCO, LabelMe, CVAT or QuPath. Faces and burnt-in text are not removed.
@@ -79,7 +79,7 @@ def import_dicom(
     from fedward_imaging.importing.workers import warm_up
 
     if out is None and not dry_run:
-        raise InputError("give the data set's folder after the source, or --dry-run")
+        raise InputError("give the dataset's folder after the source, or --dry-run")
     warm_up(__name__)  # each worker imports the CLI again
     from fedward_cli.data.importing import Origin, run_import
 
@@ -96,13 +96,13 @@ def import_dicom(
 
 @data.command()
 def check(
-    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="Data sets; several are also compared.")],
+    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="Datasets; several are also compared.")],
     as_json: Annotated[bool, typer.Option("--json", help="Print everything as JSON.")] = False,
     html: Annotated[
         Path | None,
         typer.Option(metavar="FILE", help="Write a page of slices with label outlines. It contains patient data."),
     ] = None,
-    html_cases: Annotated[int, typer.Option(min=1, help="Cases of each data set on that page.")] = 12,
+    html_cases: Annotated[int, typer.Option(min=1, help="Cases of each dataset on that page.")] = 12,
     strict: Annotated[
         bool, typer.Option("--strict", help="Exit with 1 on any warning, note or difference too.")
     ] = False,
@@ -111,7 +111,7 @@ def check(
     threads: Threads = 2,
     targets: Targets = None,
 ) -> None:
-    """Show what a data set holds, what is wrong with it, and what to do. Exits with 1 if a case cannot be used."""
+    """Show what a dataset holds, what is wrong with it, and what to do. Exits with 1 if a case cannot be used."""
     from fedward_cli.data.check import check_folders
     from fedward_cli.data.options import data_section, wanted_targets
     from fedward_cli.data.page import write_page
@@ -134,7 +134,7 @@ def check(
 
 @data.command()
 def split(
-    source: Annotated[Path, typer.Argument(help="The data set. It is only read.")],
+    source: Annotated[Path, typer.Argument(help="The dataset. It is only read.")],
     out: Annotated[Path, typer.Argument(help="A new or empty folder; it gets one folder for each site.")],
     sites: Annotated[
         int | None, typer.Option(min=1, help="Number of sites: north, south, east, west, site-5, ... Default: 4.")
@@ -163,7 +163,7 @@ def split(
         ),
     ] = None,
 ) -> None:
-    """Copy a data set into simulated hospitals, with all cases of a patient at one site."""
+    """Copy a dataset into simulated hospitals, with all cases of a patient at one site."""
     from fedward_cli.data.split import split_dataset
     from fedward_cli.data.text import split_text
 

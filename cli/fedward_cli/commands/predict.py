@@ -25,7 +25,7 @@ def predict(
     ],
     out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the results.")],
     labels_from: Annotated[
-        Path | None, typer.Option(metavar="DATASET", help="Use the label values of this data set.")
+        Path | None, typer.Option(metavar="DATASET", help="Use the label values of this dataset.")
     ] = None,
     label: Annotated[
         list[str] | None,

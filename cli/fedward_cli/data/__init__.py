@@ -1,1 +1,1 @@
-"""Check and split data sets on this machine."""
+"""Check and split datasets on this machine."""

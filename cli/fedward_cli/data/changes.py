@@ -1,4 +1,4 @@
-"""Find out whether a data set's files have changed since some moment.
+"""Find out whether a dataset's files have changed since some moment.
 
 File timestamps show whether a change is possible. One digest of all files then distinguishes a real change from a
 restored copy or new permissions. No list of files is stored, because it would name patients.
@@ -18,11 +18,11 @@ from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.reasons import RefusedError
 
 _MOST_BYTES = 2**31
-"""The largest data set that gets a digest. Reading a larger one again would delay the result."""
+"""The largest dataset that gets a digest. Reading a larger one again would delay the result."""
 
 
 class DataFiles:
-    """The files of a data set, or of a pool and its sites, except those in the folder `without`."""
+    """The files of a dataset, or of a pool and its sites, except those in the folder `without`."""
 
     def __init__(self, root: Path, without: Path | None = None) -> None:
         from fedward_imaging.datasets.files import walk

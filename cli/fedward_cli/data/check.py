@@ -1,4 +1,4 @@
-"""Inspect the data sets of `fedward data check`, and compare them with each other."""
+"""Inspect the datasets of `fedward data check`, and compare them with each other."""
 
 from __future__ import annotations
 
@@ -53,25 +53,25 @@ class CheckReport:
 
     @property
     def names(self) -> dict[Path, str]:
-        """A short name for each data set."""
+        """A short name for each dataset."""
         return dict(zip(self.surveys, short_names(list(self.surveys)), strict=True))
 
     def class_table(self) -> Table:
-        """Return the cases of each class in each data set; the table is empty unless several have classes."""
+        """Return the cases of each class in each dataset; the table is empty unless several have classes."""
         names = self.names
         found = {names[folder]: each.statistics for folder, each in self.surveys.items() if each.class_patients}
         targets = {name: statistics.targets for name, statistics in found.items() if statistics}
         return class_table(targets if len(targets) > 1 else {})
 
     def causes(self) -> list[DataFinding]:
-        """Return the warnings of all data sets with each cause once, and then the notes, which need no action.
+        """Return the warnings of all datasets with each cause once, and then the notes, which need no action.
 
         Notes about classes are left out if `class_table` shows the same.
         """
         names = self.names
         surveys = {names[folder]: each for folder, each in self.surveys.items()}
         findings = [each for name, found in surveys.items() for each in of_notices(name, found.notices)]
-        # A difference names its data sets in its message.
+        # A difference names its datasets in its message.
         findings += [DataFinding(each.as_warning().model_copy(update={"sites": ()})) for each in self.differences]
         resampled = solved_by(resamples=True, resizes=False)
         findings = [each.as_fact() if each.warning.code in resampled else each for each in findings]
@@ -93,7 +93,7 @@ def check_folders(
     progress: Progress = no_progress,
     targets: Wanted | None = None,
 ) -> CheckReport:
-    """Inspect each data set, and compare them. A folder that cannot be opened is reported as a problem.
+    """Inspect each dataset, and compare them. A folder that cannot be opened is reported as a problem.
 
     Raises:
         InputError: a folder does not exist.

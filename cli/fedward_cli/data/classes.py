@@ -1,4 +1,4 @@
-"""Copy class labels into the data sets that `data split` writes, and warn of rare or unevenly spread classes."""
+"""Copy class labels into the datasets that `data split` writes, and warn of rare or unevenly spread classes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from fedward_protocol.spreadsheets import copied_csv
 
 @dataclass(frozen=True, slots=True)
 class Classes:
-    """The class labels of the data set to split, which may also have segmentation masks."""
+    """The class labels of the dataset to split, which may also have segmentation masks."""
 
     folder: Folder
 
@@ -66,9 +66,9 @@ class Classes:
         return _compared(copy.cases) == _compared(cases)
 
     def notices(self, parts: Mapping[str, Sequence[Case]], targets: Sequence[str] | None = None) -> Iterator[Notice]:
-        """Yield warnings about classes that are rare in one of the new data sets, or whose share differs between them.
+        """Yield warnings about classes that are rare in one of the new datasets, or whose share differs between them.
 
-        `parts` holds the cases of each new data set, by its name. `targets` defaults to all of the data set.
+        `parts` holds the cases of each new dataset, by its name. `targets` defaults to all of the dataset.
         """
         targets = self.folder.targets if targets is None else targets
         counts = {}

@@ -1,4 +1,4 @@
-"""Record the data set from which sites were copied. Changed opt-outs there stop their use, and other changes warn."""
+"""Record the dataset from which sites were copied. Changed opt-outs there stop their use, and other changes warn."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _ORIGIN_FILE = ".copied-from.json"
 
 
 class Origin(Record):
-    """The data set from which sites were copied.
+    """The dataset from which sites were copied.
 
     Attributes:
         opt_outs: a digest of its opt-outs at that time, and of the refusals of consent in its workbooks. The copies
@@ -51,7 +51,7 @@ class Snapshot(Origin):
 
 
 def take_snapshot(source: Path, out: Path) -> Snapshot:
-    """Describe a data set that is about to be copied into sub-folders of `out`.
+    """Describe a dataset that is about to be copied into sub-folders of `out`.
 
     Raises:
         InputError: its opt-outs cannot be read.
@@ -68,7 +68,7 @@ def take_snapshot(source: Path, out: Path) -> Snapshot:
 
 
 def origin_of_new_copy(source: Path) -> Origin:
-    """Return a data set's path, and the digest of its present opt-outs.
+    """Return a dataset's path, and the digest of its present opt-outs.
 
     Raises:
         InputError: its opt-outs cannot be read.
@@ -94,7 +94,7 @@ def unmark_deleted_copy(sites: Path) -> None:
 
 
 def check_copies(folders: Iterable[Path]) -> None:
-    """Check that none of these data sets is a marked copy of one whose opt-outs have changed since.
+    """Check that none of these datasets is a marked copy of one whose opt-outs have changed since.
 
     Pools and copies of copies are followed. A copy passes if its source cannot be found.
 
@@ -107,7 +107,7 @@ def check_copies(folders: Iterable[Path]) -> None:
 
 
 def sources_of(folders: Iterable[Path]) -> set[Path]:
-    """Return the data sets from which these folders were copied.
+    """Return the datasets from which these folders were copied.
 
     Raises:
         InputError: the mark of a copy is damaged.
@@ -116,7 +116,7 @@ def sources_of(folders: Iterable[Path]) -> set[Path]:
 
 
 def changed_sources(folders: Iterable[Path], out: Path) -> list[Problem]:
-    """Return a warning for each data set that has changed since some of these folders were copied from it.
+    """Return a warning for each dataset that has changed since some of these folders were copied from it.
 
     The warnings go into reports, so they name no path. The files of the run in `out` are no change.
     """
@@ -126,14 +126,14 @@ def changed_sources(folders: Iterable[Path], out: Path) -> list[Problem]:
             continue
         if change := DataFiles(Path(origin.source), out.resolve()).changes(origin.copied_at, origin.digest):
             effect = "hold" if origin.digest else "may hold"
-            detail = f"{change} in the data set since it was divided into sites, so these {effect} earlier data"
+            detail = f"{change} in the dataset since it was divided into sites, so these {effect} earlier data"
             remedy = "Divide it again into a new folder, and give a new --out."
             problems.append(Problem(reason=RESULT_OUTDATED, detail=detail, remedy=remedy))
     return problems
 
 
 def _origins(folders: Iterable[Path]) -> dict[Snapshot, Path]:
-    """Return the origins of these data sets and of their sources, each with the folder that holds its copies."""
+    """Return the origins of these datasets and of their sources, each with the folder that holds its copies."""
     waiting = {site.resolve() for folder in folders for site in _sites_of(folder)}
     seen: set[Path] = set()
     found = {}
@@ -164,7 +164,7 @@ def outdated_copy(sites: Path, origin: Origin) -> InputError:
     """Return the error for sites that were copied when their source had other opt-outs."""
     return InputError(
         f"the opt-outs of {origin.source}, or workbooks that may record consent, have changed since it was copied "
-        f"into {sites}. Delete these copies, and divide that data set again. Give later runs and comparisons "
+        f"into {sites}. Delete these copies, and divide that dataset again. Give later runs and comparisons "
         "another --out. If a run has used a patient who has opted out since, erase them with "
         "`fedward audit patient NAME --from OUT --erase`"
     )
@@ -173,7 +173,7 @@ def outdated_copy(sites: Path, origin: Origin) -> InputError:
 def _dissent_in_workbooks(source: Path) -> Iterator[str]:
     """Describe each sheet that denies consent, and each workbook that cannot be read.
 
-    Neither is an error here, because only reading the data set shows which workbooks it uses.
+    Neither is an error here, because only reading the dataset shows which workbooks it uses.
     """
     for path in find_lists(source, endings=(".xlsx",)):
         if path.suffix.lower() != ".xlsx":

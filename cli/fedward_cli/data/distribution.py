@@ -1,4 +1,4 @@
-"""Assign the patients of a data set to simulated hospitals and a test set. Nothing here reads or writes a file."""
+"""Assign the patients of a dataset to simulated hospitals and a test set. Nothing here reads or writes a file."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ Places: TypeAlias = dict[Patient, str]
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A column of the data set's table: its name, and the value of each case that has one, by the case's name."""
+    """A column of the dataset's table: its name, and the value of each case that has one, by the case's name."""
 
     name: str
     values: Mapping[str, str]
@@ -50,7 +50,7 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class _Patients:
-    """The patients of a data set in a seeded order, without those of the test set.
+    """The patients of a dataset in a seeded order, without those of the test set.
 
     Those who are declared for validation are distributed separately, so that each site gets its share of them.
     """

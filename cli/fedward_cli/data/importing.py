@@ -30,7 +30,7 @@ class Origin:
     """The folder, archive or PACS address to import from, and the options for a PACS.
 
     Attributes:
-        dataset: the output data set that the command names. It is set even in a dry run, which writes nothing.
+        dataset: the output dataset that the command names. It is set even in a dry run, which writes nothing.
     """
 
     source: str
@@ -131,7 +131,7 @@ def _check_http_password(origin: Origin, state: Path) -> None:
     """Refuse to send a PACS password over unencrypted http, unless one of two exceptions applies.
 
     Only a warning is printed if `--allow-http-password` was given, or if an earlier release began the import of this
-    data set.
+    dataset.
     """
     remedy = "use an https address"
     if not origin.source.startswith("http://"):
@@ -140,5 +140,5 @@ def _check_http_password(origin: Origin, state: Path) -> None:
         remedy += ", or accept that with --allow-http-password"
         if origin.dataset is None or not is_begun_by_earlier_release(state, origin.dataset):
             raise CannotImportError(f"the password from .netrc would travel unencrypted; {remedy}")
-        remedy += ", which a new data set needs"
+        remedy += ", which a new dataset needs"
     typer.echo(f"warning: the password from .netrc and the scans travel unencrypted; {remedy}", err=True)

@@ -20,7 +20,7 @@ def no_progress(_title: str, _total: int) -> None:
 
 
 def wanted_targets(options: Sequence[str]) -> Wanted:
-    """Parse the `--target` options. A target that lists no classes takes them from the data set."""
+    """Parse the `--target` options. A target that lists no classes takes them from the dataset."""
     if not all(map(str.strip, options)):
         raise InputError("--target needs the name of a column of labels.csv, such as diagnosis")
     return dict({class_name(name): (name, classes) for name, classes in map(parse_target, options)}.values())
@@ -38,7 +38,7 @@ def parse_target(option: str) -> tuple[str, tuple[str, ...]]:
 def data_section(layout: str, patient_pattern: str | None) -> Data:
     """Build a job's `data` section from `--format` and `--patient-pattern`, or raise an InputError."""
     if layout == "files":
-        raise InputError("--format files: only its training program can read such a data set; choose another format")
+        raise InputError("--format files: only its training program can read such a dataset; choose another format")
     try:
         re.compile(patient_pattern or "")
         return Data.model_validate({"dataset": "local", "format": layout, "patientPattern": patient_pattern})

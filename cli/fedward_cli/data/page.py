@@ -26,7 +26,7 @@ from fedward_protocol.text import listed
 
 
 def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
-    """Write the HTML page of `data check`, with its problems, its warnings and slices of some cases of each data set.
+    """Write the HTML page of `data check`, with its problems, its warnings and slices of some cases of each dataset.
 
     Only the file's owner can read it.
     """
@@ -60,7 +60,7 @@ def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
 def _chosen(found: Survey, most: int) -> list[str]:
     """Choose at most `most` cases to draw, and return their names, with the cases that have a warning first.
 
-    Cases are taken in turn from each warning and from an evenly spaced sample of the data set. Near copies have
+    Cases are taken in turn from each warning and from an evenly spaced sample of the dataset. Near copies have
     their own section.
     """
     names = [case.name for case, _ in found.sides]
@@ -78,7 +78,7 @@ def _cases(
 ) -> Iterator[dict[str, Any]]:
     """Yield the name, classes, warnings and slice pictures of at most `most` cases, for the HTML page.
 
-    `palette` collects each label's colour, so that a label has the same colour in all data sets.
+    `palette` collects each label's colour, so that a label has the same colour in all datasets.
     """
     folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).folder
     cases = {case.name: case for case, _ in found.sides}

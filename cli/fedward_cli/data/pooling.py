@@ -1,4 +1,4 @@
-"""Make one data set of the cases of several sites, without copying a file.
+"""Make one dataset of the cases of several sites, without copying a file.
 
 A job on such a pool trains, validates and tests on exactly the cases that the sites would. The sites' opt-outs keep
 applying to it.
@@ -72,7 +72,7 @@ def members_of(
     a job with `model.initial`.
 
     Raises:
-        InputError: A site's data set cannot be used.
+        InputError: A site's dataset cannot be used.
     """
     return [member for site in sorted(sites) for member in _read(site, sites[site], selection, earlier).used]
 
@@ -81,7 +81,7 @@ def moved_by_near_copies(sites: Mapping[str, Path], selection: Selection) -> lis
     """Return the cases that get another split if near copies stay together, each with the split by its name alone.
 
     Raises:
-        InputError: A site's data set cannot be used.
+        InputError: A site's dataset cannot be used.
     """
     affected = {site: folder for site, folder in sites.items() if _read(site, folder, selection).has_near_copies}
     together = set(members_of(affected, replace(selection, joins_near_copies=True)))
@@ -95,7 +95,7 @@ def write_pool(
     splits: Collection[str],
     earlier: Mapping[str, EarlierCases] | None = None,
 ) -> dict[str, Member]:
-    """Make the folder `out` a data set with the sites' cases of `splits`, such as "test".
+    """Make the folder `out` a dataset with the sites' cases of `splits`, such as "test".
 
     A pool that is already there is replaced if it differs, and otherwise left untouched. `earlier` is as in
     `members_of`.
@@ -104,7 +104,7 @@ def write_pool(
         The members by the name that their cases have in the pool, such as north/case_7.
 
     Raises:
-        InputError: `out` is in use, a site's data set cannot be used, the sites do not fit each other, or they have no
+        InputError: `out` is in use, a site's dataset cannot be used, the sites do not fit each other, or they have no
             case of these splits.
     """
     if unknown := sorted(set(splits) - set(SPLITS)):
@@ -128,7 +128,7 @@ def write_pool(
 def _check_destination(out: Path, sites: Mapping[str, Path]) -> None:
     for site, folder in sites.items():
         if out.resolve().is_relative_to(folder.resolve()):
-            raise InputError(f"{out}: lies in the data set of {site}; choose a folder outside it")
+            raise InputError(f"{out}: lies in the dataset of {site}; choose a folder outside it")
     if out.exists() and not (out.is_dir() and all(path.name in (POOL_FILE, _DRAFT) for path in out.iterdir())):
         raise InputError(f"{out}: exists, and holds other files than those of a pool; choose a new folder")
 

@@ -1,4 +1,4 @@
-"""Split a data set by patient into simulated hospitals and a test set."""
+"""Split a dataset by patient into simulated hospitals and a test set."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ from fedward_protocol.text import listed
 _SMALLEST_SKEW = 1e-6
 _LARGEST_SKEW = 1e6
 ANY_TEST_FRACTION = 0.2
-"""Any test fraction selects all test cases that a data set declares, and no others."""
+"""Any test fraction selects all test cases that a dataset declares, and no others."""
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One data set that `data split` has written.
+    """One dataset that `data split` has written.
 
     Attributes:
         folder: Where it is.
@@ -93,18 +93,18 @@ def split_dataset(
     threads: int = 1,
     progress: Progress = no_progress,
 ) -> SplitResult:
-    """Copy the cases that a job would use into one data set for each site. After an error, none is left behind.
+    """Copy the cases that a job would use into one dataset for each site. After an error, none is left behind.
 
     Args:
-        source: The data set, which is only read.
+        source: The dataset, which is only read.
         out: A new or empty folder.
         sites: The number of sites. The default is the number of `shares`, or else four.
         shares: Relative numbers of patients; each site gets at least one.
-        by: A column of the data set's table. Each of its values becomes a site, unless `skew` is given.
+        by: A column of the dataset's table. Each of its values becomes a site, unless `skew` is given.
         skew: The parameter α of a Dirichlet distribution that divides each class among the sites. The smaller it is,
             the more they differ. The classes are the values of `by`, or else those of the only target.
         test: The share of all patients for `out/test`. Their selection does not depend on the four arguments above.
-            If the data set declares test cases, these are the test set, whatever the share. With `by` and
+            If the dataset declares test cases, these are the test set, whatever the share. With `by` and
             no share, they stay at their own sites if every site has some.
         seed: The same seed gives the same split on every machine.
         targets: The classification targets. If any are given, the cases with a class are copied, without masks.
@@ -114,7 +114,7 @@ def split_dataset(
         progress: Reports reading and copying.
 
     Raises:
-        InputError: An argument or the data set cannot be used.
+        InputError: An argument or the dataset cannot be used.
     """
     data = data_section(layout, patient_pattern)
     _check_differences(by, skew, has_sizes=sites is not None or shares is not None)
@@ -178,7 +178,7 @@ def split_dataset(
 
 
 def _open_with_test_cases(source: Path, selection: Selection) -> Dataset:
-    """Open a data set so that the test cases which it declares are used, and no others are drawn."""
+    """Open a dataset so that the test cases which it declares are used, and no others are drawn."""
     dataset = open_dataset(source, selection)
     if not any(each.split == TEST and not each.exclusion for each in dataset.declared()):
         return dataset
@@ -201,7 +201,7 @@ def _column(source: Path, folder: Folder, data: Data, by: str | None, targets: S
         return _target_column(folder, target)
     values = column_values(source, folder, data, by)
     if not values:
-        raise InputError(f'--by {by}: no table of the data set has values in such a column; add "{by}" to labels.csv')
+        raise InputError(f'--by {by}: no table of the dataset has values in such a column; add "{by}" to labels.csv')
     spellings = {class_name(value): value for value in sorted(values.values(), reverse=True)}
     return Column(by, {case: spellings[class_name(value)] for case, value in values.items()})
 
@@ -217,9 +217,9 @@ def _counts(column: Column, cases: Sequence[Case]) -> dict[str, int]:
 
 
 def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[Notice]]:
-    """Return the classes to copy with the split data set (None if there are none), and any warnings.
+    """Return the classes to copy with the split dataset (None if there are none), and any warnings.
 
-    A data set that is split for segmentation may also have a table of classes. If that table cannot be read, it is not
+    A dataset that is split for segmentation may also have a table of classes. If that table cannot be read, it is not
     copied, and a warning says why.
     """
     if folder.targets:
@@ -259,11 +259,11 @@ def _check_folders(source: Path, out: Path) -> None:
     if is_pool(source):
         raise InputError(f"{source}: is a pool, which holds no scans; divide the folder of one of its sites")
     if out.resolve().is_relative_to(source.resolve()):
-        raise InputError(f"{out}: lies inside the data set, which is never changed; choose another folder")
+        raise InputError(f"{out}: lies inside the dataset, which is never changed; choose another folder")
 
 
 def _used_cases(source: Path, checked: CheckedDataset[None]) -> list[Case]:
-    """Return the cases that a job would use, with their patient, and their split if the data set declares it."""
+    """Return the cases that a job would use, with their patient, and their split if the dataset declares it."""
     drawn = {each.case.files for each in checked.dataset.declared() if each.split is None}
     drawn -= {each.case.files for each in checked.used if each.split == TEST}  # a copy of a test case stands for it
     cases = [

@@ -1,4 +1,4 @@
-"""Copy some cases of a data set into a data set of their own, with the same layout and meaning."""
+"""Copy some cases of a dataset into a dataset of their own, with the same layout and meaning."""
 
 from __future__ import annotations
 
@@ -54,15 +54,15 @@ _RESOLVED = ("labelTable", "splitColumn", "patientFolder")
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A data set to copy from.
+    """A dataset to copy from.
 
     Attributes:
-        folder: The data set's cases, channels and labels.
+        folder: The dataset's cases, channels and labels.
         base: The deepest folder that holds dataset.json and all cases; paths below it are kept.
         document: dataset.json as it was read.
         meaning: The fields of dataset.json that all subsets share, such as channels and labels.
         credits: Files such as LICENSE.
-        classes: The class labels, if the data set has any.
+        classes: The class labels, if the dataset has any.
     """
 
     folder: Folder
@@ -77,7 +77,7 @@ class Source:
 
 
 def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None = None) -> Source:
-    """Collect what the subsets of a data set have in common."""
+    """Collect what the subsets of a dataset have in common."""
     files, _ = walk(root)
     description = find_description(root, [path for path in files if layout not in RELEASES or path.parent == root])
     used = {path for case in folder.cases for path in _files(case)}
@@ -106,7 +106,7 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
 
 
 def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: Callable[[], None]) -> tuple[str, ...]:
-    """Copy cases into a new data set with their patients and splits, and return the names that they have there.
+    """Copy cases into a new dataset with their patients and splits, and return the names that they have there.
 
     Raises:
         InputError: the copy would not be read like the source.
@@ -140,7 +140,7 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
         document["patients"] = patients
     elif "patientFolder" in source.document or grouping_folders(source.base, cases):
         document |= without_patient_folders
-    # Even an empty one shows that the folder is a data set, and not a patient or a class of its parent.
+    # Even an empty one shows that the folder is a dataset, and not a patient or a class of its parent.
     _write_json(target / DESCRIPTION, document)
     splits: dict[str, list[str]] = {TRAINING: []}
     for name, case in named:
@@ -209,7 +209,7 @@ def _write_json(path: Path, document: dict[str, Any]) -> None:
 
 
 def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str, ...]:
-    """Open the new data set in `target`, and return the names that `cases` have there.
+    """Open the new dataset in `target`, and return the names that `cases` have there.
 
     An InputError is raised if its cases, channels, labels or classes differ from those of the source.
     """

@@ -32,7 +32,7 @@ _MOST_OF_A_CODE = 4
 
 
 def check_text(report: CheckReport) -> str:
-    """Describe each data set with its problems, and then each cause of a warning once."""
+    """Describe each dataset with its problems, and then each cause of a warning once."""
     blocks = [survey_text(str(folder), replace(found, notices=[])) for folder, found in report.surveys.items()]
     if classes := report.class_table():
         blocks.append(f"Training and validation cases\n{textwrap.indent(str(classes), '  ')}")
@@ -64,7 +64,7 @@ def _cause(finding: DataFinding, *, with_sites: bool) -> Iterator[str]:
 
 
 def survey_text(title: str, found: Survey) -> str:
-    """Describe one data set."""
+    """Describe one dataset."""
     lines = [visible(title)]
     lines += [_row(topic, text) if topic else " " * _INDENT + text for topic, text in survey_facts(found)]
     lines += _notices("problem", found.problems)
@@ -73,7 +73,7 @@ def survey_text(title: str, found: Survey) -> str:
 
 
 def survey_facts(found: Survey) -> Iterator[Fact]:
-    """Yield the (topic, text) lines that describe a data set's cases and patients, and how its files were read."""
+    """Yield the (topic, text) lines that describe a dataset's cases and patients, and how its files were read."""
     if found.inspection.cases:
         sides = Counter(side for _, side in found.sides)
         tests = f", {found.declared_tests} for testing" if found.declared_tests else ""
@@ -92,24 +92,24 @@ def survey_facts(found: Survey) -> Iterator[Fact]:
 
 
 def differences_text(report: CheckReport) -> str:
-    """Describe how the data sets differ."""
+    """Describe how the datasets differ."""
     if not report.differences:
         if not any(found.statistics.labels for found in report.surveys.values() if found.statistics):
-            return "The data sets agree in dimensions, channels and classes."
+            return "The datasets agree in dimensions, channels and classes."
         if any(each.code == NoticeCode.LABELS_ASSUMED for found in report.surveys.values() for each in found.notices):
             return (
-                "The data sets agree in dimensions, spacing and channels.\n"
+                "The datasets agree in dimensions, spacing and channels.\n"
                 "Their labels have no names, so it is unknown whether they mean the same."
             )
-        return "The data sets agree in dimensions, spacing, channels and labels."
-    lines = ["Between the data sets"]
+        return "The datasets agree in dimensions, spacing, channels and labels."
+    lines = ["Between the datasets"]
     for each in report.differences:
         lines += ["", _row("warning", f"{each.code}: {each.message}"), _remedy(each.remedy)]
     return "\n".join(lines)
 
 
 def split_text(result: SplitResult) -> str:
-    """Return what `data split` prints: the data sets that it wrote, warnings, and the command to train on them."""
+    """Return what `data split` prints: the datasets that it wrote, warnings, and the command to train on them."""
     lines = []
     for part in result.parts.values():
         totals = f"{_counted(len(part.cases), 'case')} of {_counted(part.patients, 'patient')}"
@@ -121,9 +121,9 @@ def split_text(result: SplitResult) -> str:
             text = visible(f"{column}: {', '.join(classes)}")
             lines.append(textwrap.fill(text, _WIDTH, initial_indent="  ", subsequent_indent="    "))
     if result.declared_test_cases:
-        lines.append(f"The test set is the data set's own, with {_counted(result.declared_test_cases, 'case')}.")
+        lines.append(f"The test set is the dataset's own, with {_counted(result.declared_test_cases, 'case')}.")
     if result.targets:
-        lines.append("These data sets are for classification, and have no masks.")
+        lines.append("These datasets are for classification, and have no masks.")
     lines += _notices("left out", result.left_out)
     lines += _notices("warning", [each for each in result.notices if each.code not in TABULATED])
     folder = next(iter(result.parts.values())).folder.parent
@@ -187,7 +187,7 @@ def _statistics(statistics: Statistics) -> Iterator[Fact]:
 
 
 def _account(account: Account) -> Iterator[Fact]:
-    """Yield the (topic, text) lines on where a data set's scans, labels and split were found, and on unused files."""
+    """Yield the (topic, text) lines on where a dataset's scans, labels and split were found, and on unused files."""
     yield "files", ", ".join(str(group) for group in account.files if group.role is not Role.UNUSED)
     if account.paths:
         source = account.sources.get("cases", "guessed; if the next line is wrong, copy it to dataset.json and edit it")

@@ -64,7 +64,7 @@ def _names(tensor: dict[str, Any]) -> tuple[str, ...]:
 
 
 def with_label_names(data: Data, labels: Iterable[str]) -> Data:
-    """Return `data` with each region mapped to the data set's label of the corresponding name.
+    """Return `data` with each region mapped to the dataset's label of the corresponding name.
 
     A bundle of version 0.1 stores only region names, which it derived from label names. This repeats the derivation on
     `labels` to find the label behind each region.

@@ -19,7 +19,7 @@ _FILE = f"configs/{GRID}"
 
 
 def write_grid_channel(bundle: Path, plan: Plan, folders: Iterable[Path]) -> None:
-    """Record in a bundle the channel that these data sets declare, if any. If they differ, most cases decide."""
+    """Record in a bundle the channel that these datasets declare, if any. If they differ, most cases decide."""
     if len(plan.data.modalities) < 2 or list(plan.data.modalities) == RGB:
         return
     channels: Counter[str] = Counter()

@@ -21,7 +21,7 @@ _LabelValues = RootModel[tuple[LabelValue, ...]]
 def write_label_values(out: Path, data: Data, folders: Iterable[Path]) -> None:
     """Write the label value of each region to `labels.json` in the run's folder `out`.
 
-    The values come from `data.labelValues`, or else from the first data set in `folders` that has all regions.
+    The values come from `data.labelValues`, or else from the first dataset in `folders` that has all regions.
     """
     from fedward_imaging.datasets.opening import find_labels  # the tracker's image has no readers of scans
     from fedward_imaging.segmentation.prediction.label_values import values_in

@@ -1,4 +1,4 @@
-"""Put names from data sets into the Markdown files of a run, such as the model card and the bundle's README."""
+"""Put names from datasets into the Markdown files of a run, such as the model card and the bundle's README."""
 
 from __future__ import annotations
 

@@ -91,7 +91,7 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     A job that brought its own bundle gets that one back, with a loader beside it.
 
     Args:
-        label_values: The data set's label values, which are used if the plan has no `data.labelValues`.
+        label_values: The dataset's label values, which are used if the plan has no `data.labelValues`.
     """
     if plan.model.bundle is not None:
         files = plan.model.bundle.files

@@ -19,7 +19,7 @@ from fedward_protocol.plan import Plan, explain_unreadable
 COMPARED_RUNS = "runs"
 """The folder of a comparison that has a run folder for each variant and seed."""
 SIMULATED_SITES = "sites"
-"""The folder of a comparison that has the copies of a data set which `--sites` has divided."""
+"""The folder of a comparison that has the copies of a dataset which `--sites` has divided."""
 BASELINE_RUNS = "baselines"
 """The folder of a run that holds the comparison with its baselines."""
 

@@ -1,4 +1,4 @@
-"""The statistics and warnings that result from reading the data sets of a local run's sites."""
+"""The statistics and warnings that result from reading the datasets of a local run's sites."""
 
 from __future__ import annotations
 

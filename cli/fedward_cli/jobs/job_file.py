@@ -60,7 +60,7 @@ _KINDS: dict[str, type[Resource]] = {
 _METHODS_OF_SITES = {"fedprox": "training.proximal=0.01", "fedbn": f"'model.local=[\"{BATCH_NORMS}\"]'"}
 """The setting for each published method that users look for among the aggregation rules."""
 _TEST_OMITTED = (
-    "the data set's own test cases are left out, because model.local or evaluation.externalSites excludes the "
+    "the dataset's own test cases are left out, because model.local or evaluation.externalSites excludes the "
     "external site test; do not compare these scores with published ones"
 )
 _Kind = TypeVar("_Kind", FederatedSite, SitePolicy, ConfigMap)
@@ -72,7 +72,7 @@ class JobFile:
 
     Attributes:
         path: The job's source. Relative paths in the job start at the folder that contains it.
-        policies: Each site's SitePolicy, with the settings that apply to the job's data set; empty in a file for a hub.
+        policies: Each site's SitePolicy, with the settings that apply to the job's dataset; empty in a file for a hub.
         code: The files of the model's ConfigMap; None if the job names none, or the file does not contain it.
         documents: The file's YAML documents, after changes such as `--set` were applied.
         configuration: The settings that were chosen in place of `model.auto`, if any were.

@@ -1,4 +1,4 @@
-"""Build the FederatedJob of `fedward run` for a training program, a MONAI bundle or a data set, without any YAML."""
+"""Build the FederatedJob of `fedward run` for a training program, a MONAI bundle or a dataset, without any YAML."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def save_job(job: JobFile, file: Path) -> str:
 
 def _conditions(job: JobFile) -> Iterator[str]:
     spec = job.job.spec
-    yield f'Each hospital must offer a data set "{spec.data.dataset}"; name another with --set data.dataset=NAME.'
+    yield f'Each hospital must offer a dataset "{spec.data.dataset}"; name another with --set data.dataset=NAME.'
     if job.configuration:
         auto = job.configuration.given.get("model", {}).get("auto")
         advice = "" if auto is None or auto.get("effort") == "full" else "; for GPUs, save it with --effort full"

@@ -1,4 +1,4 @@
-"""Find the sites of a local job: in `--site` options, or in one folder that holds a data set for each."""
+"""Find the sites of a local job: in `--site` options, or in one folder that holds a dataset for each."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ class SiteFolders:
 def sites_in(folder: Path) -> SiteFolders | None:
     """Return the sites in a folder such as `data split` writes, or None if it is no folder of sites.
 
-    Every sub-folder must show that it is a data set, by its own dataset.json or labels.csv. Without that, the
-    sub-folders could be the patients or the classes of one data set. So could sub-folders such as `train` and `val` be
+    Every sub-folder must show that it is a dataset, by its own dataset.json or labels.csv. Without that, the
+    sub-folders could be the patients or the classes of one dataset. So could sub-folders such as `train` and `val` be
     its splits. Only `test` may have such a name, and it becomes an external site.
 
     Raises:

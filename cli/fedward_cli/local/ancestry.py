@@ -23,7 +23,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
 
 _OTHER_DATA = "another folder"
-"""A placeholder data set name, which makes a gateway match patients by their scans and not by their names."""
+"""A placeholder dataset name, which makes a gateway match patients by their scans and not by their names."""
 
 
 def adopt_cohorts(folder: Folder, plan: Plan) -> None:

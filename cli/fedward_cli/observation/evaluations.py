@@ -49,7 +49,7 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     if validated and unscored:
         cause = "where the delivered model was not evaluated, or the gateway withheld its validation scores"
         if not plan.data.validation_fraction:
-            cause = "where the data set declares no validation cases, or the gateway withheld their scores"
+            cause = "where the dataset declares no validation cases, or the gateway withheld their scores"
         yield f"the means leave out {_listed(unscored)}, {cause}"
     tested = found["test"] | found["external"]
     if silent := [site for site in plan.test_sites if site not in tested]:

@@ -19,7 +19,7 @@ from fedward_protocol.plan import Data, LabelValue
 from fedward_protocol.reasons import RefusedError
 
 _BRATS_ENHANCING = {"brats2018": 4, "brats2021": 4, "brats2023": 3}
-_REMEDY = "for your data set's values, add --labels-from DATASET or --label REGION=VALUE"
+_REMEDY = "for your dataset's values, add --labels-from DATASET or --label REGION=VALUE"
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class Labels:
 
     Attributes:
         data: The job's `data` section, which defines the regions. If a bundle of version 0.1 lacks their labels, these
-            can come from a data set.
+            can come from a dataset.
         values: Each region's label value, in painting order: a later region covers an earlier one.
         source: The origin of the values, for messages.
         warnings: What had to be assumed.

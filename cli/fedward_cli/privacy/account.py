@@ -23,15 +23,15 @@ class Account:
 
     Attributes:
         allowance: The gateway's rules for what may leave the site in this job.
-        privacy: The privacy section of the site's policy for the job's data set.
-        share: What the site sends to the hub about the data set each day, such as "counts" or "statistics"; None if the
+        privacy: The privacy section of the site's policy for the job's dataset.
+        share: What the site sends to the hub about the dataset each day, such as "counts" or "statistics"; None if the
             policy is not known.
         is_foreign: The job runs the researcher's own code, so `training` and `held_out` cannot be verified.
-        whole_site: The privacy loss of the site's whole data set through its updates, given the gateway's noise.
+        whole_site: The privacy loss of the site's whole dataset through its updates, given the gateway's noise.
         training: The privacy loss of a training patient, given the trainer's noise.
         held_out: The privacy loss of a validation or test patient, given the noise on the scores.
         has_open_network: Whether a network policy lets pods with patient data reach more than the gateway.
-        declares_patients: Whether the data set declares the patient of every case; None if that is not known.
+        declares_patients: Whether the dataset declares the patient of every case; None if that is not known.
     """
 
     plan: Plan
@@ -151,11 +151,11 @@ def account_of(
     """Compute the privacy protection of a job at one site.
 
     Args:
-        policy: The site's policy for the job's data set. Without one, only the job's own protection counts.
+        policy: The site's policy for the job's dataset. Without one, only the job's own protection counts.
         image: The researcher's trainer image, if the job names one.
-        patients: The number of patients in the site's whole data set, if they were counted.
+        patients: The number of patients in the site's whole dataset, if they were counted.
         has_open_network: The site reports a network policy that opens its pods.
-        declares_patients: Whether the data set declares the patient of every case, if that is known.
+        declares_patients: Whether the dataset declares the patient of every case, if that is known.
     """
     allowance = allowance_of(plan, site, policy)
     dataset = policy.dataset(plan.data.dataset) if policy else None

@@ -11,7 +11,7 @@ from fedward_cli.tasks import commands_of
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.loss import MEANINGFUL_EPSILON, Loss
 
-_SHARED = {"counts": "the data set's daily count", "statistics": "the data set's daily statistics"}
+_SHARED = {"counts": "the dataset's daily count", "statistics": "the dataset's daily statistics"}
 
 
 def guarantee(account: Account) -> str:

@@ -23,7 +23,7 @@ class Guarantee:
     """What one kind of noise guarantees, to whom, and under which assumptions.
 
     Attributes:
-        unit: "patient" only if the data set is known to declare its patients, and otherwise "case".
+        unit: "patient" only if the dataset is known to declare its patients, and otherwise "case".
         colluding_sites: How many other sites may collude with the hub, if each site adds only a share of the noise.
     """
 
@@ -52,9 +52,9 @@ class Guarantee:
 
     @property
     def neighbours(self) -> str:
-        """A clause on the two data sets that ε compares."""
+        """A clause on the two datasets that ε compares."""
         if self.scope is Scope.SITE:
-            return "ε compares any two data sets"
+            return "ε compares any two datasets"
         return f"ε compares a {self.unit}'s contribution with none, and takes their number and split as known"
 
     @property
@@ -63,7 +63,7 @@ class Guarantee:
         if self.scope is Scope.SITE or self.unit == "patient":
             return ""
         return (
-            "Unless the data set declares its patients, ε holds for each case, and is larger for a person with several."
+            "Unless the dataset declares its patients, ε holds for each case, and is larger for a person with several."
         )
 
     @property

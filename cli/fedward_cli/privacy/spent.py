@@ -82,7 +82,7 @@ def patient_loss(site: SiteResult, network: Network) -> Loss | None:
 def update_loss(site: SiteResult) -> Loss | None:
     """Return the (ε, δ) of the noise that a site's gateway added to its updates; None if no ε is recorded.
 
-    This guarantee protects the site's data set as a whole, and not one patient.
+    This guarantee protects the site's dataset as a whole, and not one patient.
     """
     if site.update_loss:
         return _loss(site.update_loss)

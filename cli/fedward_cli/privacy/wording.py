@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from fedward_protocol.privacy.loss import DEFAULT_DELTA, MEANINGFUL_DELTA, MEANINGFUL_EPSILON, Loss
 
-WHOLE_SITE = "the whole data set"
+WHOLE_SITE = "the whole dataset"
 
 
 def shown(loss: Loss) -> str:

@@ -21,7 +21,7 @@ _NOTES = (
     NoticeCode.CLASS_SHARES_DIFFER,
     NoticeCode.NAMES_MATCHED,
 )
-"""The data warnings that a run reports only as notes, because sound data sets have them too."""
+"""The data warnings that a run reports only as notes, because sound datasets have them too."""
 _MOST_STATEMENTS = 6
 
 

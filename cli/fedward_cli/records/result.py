@@ -87,9 +87,9 @@ class SiteResult(Record):
     set_aside_cases: Count = 0
     label_check: LabelVerdict | None = None
     traits: tuple[str, ...] = ()
-    """Codes for properties of the site's data set that affect its scores, such as `PatientsUndeclared`; see `Trait`."""
+    """Codes for properties of the site's dataset that affect its scores, such as `PatientsUndeclared`; see `Trait`."""
     validation_fold: Count | None = None
-    """The cross-validation fold that the site's data set selects. Only a local run records it."""
+    """The cross-validation fold that the site's dataset selects. Only a local run records it."""
     rounds: Number = 0
     """The number of rounds in which the site's update was aggregated."""
     metrics: Metrics = {}
@@ -102,7 +102,7 @@ class SiteResult(Record):
     patient_loss: PrivacyLoss | None = None
     """The (ε, δ) that the updates of all planned rounds cost one training patient."""
     update_loss: PrivacyLoss | None = None
-    """The (ε, δ) that the sent updates cost the site's data set as a whole, given the noise that its gateway added."""
+    """The (ε, δ) that the sent updates cost the site's dataset as a whole, given the noise that its gateway added."""
 
 
 class ModelRecord(Record):
@@ -393,7 +393,7 @@ class Result(Record):
         return "case" if self.sites_with(Trait.PATIENTS_UNDECLARED) else "patient"
 
     def sites_with(self, trait: Trait) -> tuple[str, ...]:
-        """Return the names of the sites whose data sets have the property `trait`, such as unannotated slices."""
+        """Return the names of the sites whose datasets have the property `trait`, such as unannotated slices."""
         return tuple(site.name for site in self.sites if trait in site.traits)
 
     def label_name(self, label: str) -> str:

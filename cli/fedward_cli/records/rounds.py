@@ -27,7 +27,7 @@ from fedward_protocol.plan import Name
 class Release(Record):
     """The privacy filters that a site's gateway applied to one update, and their privacy loss.
 
-    `epsilon` and `delta` are those of this update. `spent_epsilon` is the total of the site's data set.
+    `epsilon` and `delta` are those of this update. `spent_epsilon` is the total of the site's dataset.
     """
 
     filters: tuple[str, ...] = ()

@@ -51,7 +51,7 @@ class Score(Record):
 
 
 class ScoreOfCases(Score):
-    """A score whose sample size counts cases, because a data set does not declare the patient of each case."""
+    """A score whose sample size counts cases, because a dataset does not declare the patient of each case."""
 
     counted: ClassVar[str] = "case"
 

@@ -41,7 +41,7 @@ _CHANGES = {
 class Period:
     """The totals of the updates, scores and statistics that a hospital sent in one month for one job.
 
-    What was sent outside any job is totalled for each data set instead. A repeated transfer counts once.
+    What was sent outside any job is totalled for each dataset instead. A repeated transfer counts once.
     """
 
     month: str
@@ -64,7 +64,7 @@ class Period:
 
     @property
     def privacy_loss(self) -> str:
-        """The ε that the data set had spent after the month's last update or noisy scores, as text."""
+        """The ε that the dataset had spent after the month's last update or noisy scores, as text."""
         parts = [_rated(self.spent_epsilon, self.spent_delta)] if self.spent_epsilon else []
         if self.spent_epsilon_of_patients and self.has_unbounded_updates:
             parts.append("per patient no guarantee, because of earlier updates without one")
@@ -102,7 +102,7 @@ class Summary:
         self._unbounded: set[str] = set()
         self._undeclared: set[str] = set()
         self._deltas: dict[str, dict[str, float]] = {}
-        """The patient-level δ that has been spent, by data set and job."""
+        """The patient-level δ that has been spent, by dataset and job."""
         for record in records:
             self._add(record["time"][:16].replace("T", " "), record["event"], record["facts"])
 
@@ -208,8 +208,8 @@ def describe_site_event(event: str, facts: Facts) -> str | None:
         parts = [f"{facts['by']} settled the privacy ledger: {facts['reason']}"]
         if facts["restored_records"]:
             parts.append(f"{facts['restored_records']} records were put back from an export")
-        parts += [f"The data set {old} is now {new}" for old, new in facts["renamed"].items()]
-        parts += [f"The patients of {name} are in no other data set" for name in facts["retired"]]
+        parts += [f"The dataset {old} is now {new}" for old, new in facts["renamed"].items()]
+        parts += [f"The patients of {name} are in no other dataset" for name in facts["retired"]]
         parts += [f"Accepted as lost: {each}" for each in facts["lost"]]
     else:
         return None

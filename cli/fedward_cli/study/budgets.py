@@ -13,14 +13,14 @@ from fedward_protocol.privacy.loss import MEANINGFUL_DELTA, MEANINGFUL_EPSILON
 
 
 def total(subject: Subject) -> str:
-    """Return a sentence on the total ε that all jobs have spent on the data set, even if it has no budget."""
+    """Return a sentence on the total ε that all jobs have spent on the dataset, even if it has no budget."""
     spent = subject.spent
     if spent is None:
-        return "What other jobs on this data set reveal adds to this. Their total ε is not known to this page."
+        return "What other jobs on this dataset reveal adds to this. Their total ε is not known to this page."
     if math.isinf(spent.patients) and not spent.updates:
-        return "Jobs have already sent updates of this data set without noise, so their total ε has no limit."
+        return "Jobs have already sent updates of this dataset without noise, so their total ε has no limit."
     amount = f"{spent.updates:.3g} through filters" if math.isinf(spent.patients) else f"{_spent(subject):.3g}"
-    return f"So far, the jobs on this data set add up to ε = {amount}. Scores sent without noise reveal more than that."
+    return f"So far, the jobs on this dataset add up to ε = {amount}. Scores sent without noise reveal more than that."
 
 
 def remaining(subject: Subject) -> Iterator[str]:
@@ -47,7 +47,7 @@ def _spent(subject: Subject) -> float:
 
 
 def _with_this_job(subject: Subject, account: Account) -> list[JobLoss]:
-    """Return the losses of all jobs on the data set once this job and the other unfinished ones have ended."""
+    """Return the losses of all jobs on the dataset once this job and the other unfinished ones have ended."""
     own = planned_loss(subject.plan, subject.site, account.training.epsilon if account.training else None) or JobLoss()
     if (known := subject.job_losses) is None:
         return [JobLoss(_spent(subject), gaussian=None), own]
@@ -71,7 +71,7 @@ def unlimited_sums(subject: Subject, account: Account) -> Iterator[str]:
     reached, _ = compose(_with_this_job(subject, account), account.privacy.patient_budget)
     if 0 < _spent(subject) < math.inf and reached > MEANINGFUL_EPSILON:
         yield (
-            f"With this job, the total ε of the data set can reach {reached:.3g}. "
+            f"With this job, the total ε of the dataset can reach {reached:.3g}. "
             f"Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
         )
 

@@ -48,7 +48,7 @@ def _covered(account: Account, last_day: str) -> Iterator[str]:
     fixed = fixed_by_protection(account.plan, account.privacy.required_filters)
     varying = [words for name, words in _VARYING.items() if name not in fixed]
     yield f"Until {last_day}, any number of this group's jobs start without asking you, if they have the same built-in"
-    yield "task, statement, data set, labels, split of patients, hospitals and protection."
+    yield "task, statement, dataset, labels, split of patients, hospitals and protection."
     yield f"Their {', '.join([*varying, 'training settings'])} and computing resources may differ."
     yield "They also use patients whom you add, and follow your policy as it then is. Your audit log records each job."
 

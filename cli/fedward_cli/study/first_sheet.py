@@ -86,7 +86,7 @@ def _recipients(account: Account) -> Iterator[str]:
     listed = f"{', '.join(sent)}, and numbers of cases" if sent else "numbers of cases"
     yield f"The study's central server (the hub) receives {listed}."
     if account.share in _SHARED:
-        yield f"Of the data set it also receives {_SHARED[account.share]}."
+        yield f"Of the dataset it also receives {_SHARED[account.share]}."
     masked = ", but updates only summed over hospitals" if account.sends_updates and account.allowance.is_masked else ""
     yield f"The hub's operator and the researcher can see these{masked}."
     if account.sends_updates:
@@ -158,7 +158,7 @@ def _undoing(account: Account) -> Iterator[str]:
             yield "Your staff must then erase Fedward's own records of the patient."
         else:
             yield "The job stops using them from its next round of training."
-            yield "One command erases Fedward's copies of their scans, name and results, but not your data set."
+            yield "One command erases Fedward's copies of their scans, name and results, but not your dataset."
             yield "It can finish only once the job has ended."
     yield "Nothing that was sent can be recalled, and a withdrawal does not change a model that has been trained."
 
@@ -224,7 +224,7 @@ def _kept_here(subject: Subject, account: Account) -> Iterator[str]:
     else:
         yield f"{_RESULTS} have NO TIME LIMIT; your policy can set one (retentionDays)."
     holders = "Staff who open the data with Fedward"
-    holders += ", and the daily check of large data sets," if allows_claims(policy) else ""
+    holders += ", and the daily check of large datasets," if allows_claims(policy) else ""
     yield f"{holders} keep unnamed thumbnails beyond the job."
     if models := DEFAULT_KEEP if policy.keep_models is None else policy.keep_models:
         yield f"Your hospital keeps each team's {models} latest trained model{'s' * (models > 1)}."

@@ -20,9 +20,9 @@ from fedward_protocol.scores.estimates.mistakes import FEWEST_CLASSES
 _MISTAKES = "how often each class is taken for another"
 _EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "the GPU's load"}
 _SHARED = {
-    "counts": "Number of cases in the data set",
+    "counts": "Number of cases in the dataset",
     "statistics": (
-        "Statistics of the data set: sizes, intensities, missing sequences, names and counts of labels and classes"
+        "Statistics of the dataset: sizes, intensities, missing sequences, names and counts of labels and classes"
     ),
 }
 
@@ -78,7 +78,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", groups, counts
     )
     yield Leaving(
-        "Whether the data set declares patients, undrawn slices and a pixel size",
+        "Whether the dataset declares patients, undrawn slices and a pixel size",
         "at each connection",
         "describes no patient",
         ("traits",),

@@ -45,7 +45,7 @@ _CAVEAT = "Jobs without a cohort may have used the patient too."
 _UNKNOWN = "this name is unknown"
 _ABOUT_UNKNOWN = (
     "An unknown name does not show that the patient was never used. Try the name of each of their cases, exactly as "
-    "the data set had it when the jobs began."
+    "the dataset had it when the jobs began."
 )
 _AMBIGUOUS = "several patients have this name; give the name or the file of one case instead"
 _NAMESAKE = (
@@ -53,12 +53,12 @@ _NAMESAKE = (
     "this command with the patient's name in that job, or the case's"
 )
 _CACHES = (
-    "Everybody who has opened the data set with fedward may have thumbnails in ~/.cache/fedward/checked. To erase "
+    "Everybody who has opened the dataset with fedward may have thumbnails in ~/.cache/fedward/checked. To erase "
     "those, each runs `fedward data check` after the opt-out, or deletes that folder."
 )
 _AFTER_ERASURE = (
-    "The list of jobs above stays, under a pseudonym. Trained models and the data set itself are not changed.",
-    f"List the patient in the data set's {OPT_OUT_FILE}, or the next job uses them again.",
+    "The list of jobs above stays, under a pseudonym. Trained models and the dataset itself are not changed.",
+    f"List the patient in the dataset's {OPT_OUT_FILE}, or the next job uses them again.",
 )
 
 
@@ -98,7 +98,7 @@ class Answer:
         return uses
 
     def add_ambiguity(self, places: Collection[str], *, erase: bool) -> None:
-        """Warn of the sites or data sets in which several patients have the name, or refuse an erasure there."""
+        """Warn of the sites or datasets in which several patients have the name, or refuse an erasure there."""
         if places and erase:
             raise InputError(f"{min(places)}: nothing was erased, because {_AMBIGUOUS}")
         self.obstacles += [f"{place}: {_AMBIGUOUS}" for place in sorted(places)]
@@ -130,7 +130,7 @@ class Answer:
 def search_hospital(name: str, namespace: str | None, *, erase: bool = False, only: Collection[str] = ()) -> Answer:
     """Search a site's gateway and trainer volumes for a patient, and with `erase` delete the copies.
 
-    `only` limits the search for copies to these data sets.
+    `only` limits the search for copies to these datasets.
 
     Raises:
         ClusterError: the site cannot be searched, or the user may not erase.
@@ -162,8 +162,8 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     without_cohort = [state for state in all_states if state.job_uid not in found["cohorts"]]
     with_patient = set(found["jobs"].values())
     datasets = with_patient | {state.dataset for state in without_cohort if state.dataset in only}
-    _check_choice(datasets | recorded.intersection(only), only, "data set", erase=erase)
-    # Nothing records whom a job without a cohort has read, so it counts as having read its whole data set.
+    _check_choice(datasets | recorded.intersection(only), only, "dataset", erase=erase)
+    # Nothing records whom a job without a cohort has read, so it counts as having read its whole dataset.
     suspected = [state for state in without_cohort if state.dataset in datasets]
     # The gateway also lists the jobs that could not use the patient's scans: their logs name the cases.
     states = [state for state in all_states if state.job_uid in found["jobs"] or state in suspected]
@@ -182,7 +182,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     for dataset in sorted(recorded.intersection(only or recorded)):
         if erase:
             _erase_inspections_record(answer, dataset, namespace, user)
-        answer.add_record(f"the inspection's volume of the data set {dataset}", is_erased=erase)
+        answer.add_record(f"the inspection's volume of the dataset {dataset}", is_erased=erase)
     answer.lines += [_before_resuming(state, has_cohort=state not in suspected) for state in idle if state.is_paused]
     departed = {use.record.job.uid for use in uses if use.has_left}
     answer.obstacles += [
@@ -192,7 +192,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     ]
     unmatched = datasets.intersection(found["cohorts"].values()) - with_patient
     answer.obstacles += [
-        f"no cohort of the data set {dataset} has this name; if it is misspelt, the patient's other copies remain"
+        f"no cohort of the dataset {dataset} has this name; if it is misspelt, the patient's other copies remain"
         for dataset in sorted(unmatched)
     ]
     if not only:
@@ -214,7 +214,7 @@ def _before_resuming(state: TrainerState, *, has_cohort: bool) -> str:
         return f"{state.job} is paused. List the patient in {OPT_OUT_FILE} before it goes on, or it reads them again."
     return (
         f"{state.job} is paused and has no cohort, so it may ignore {OPT_OUT_FILE}. Delete the patient's files from "
-        f"the data set before it goes on, or run `fedward decline {state.job}`."
+        f"the dataset before it goes on, or run `fedward decline {state.job}`."
     )
 
 
@@ -238,8 +238,8 @@ def _still_running(state: TrainerState, *, has_cohort: bool, has_left: bool) -> 
 
 def _undecided(state: TrainerState) -> str:
     return (
-        f"{state.job} has no cohort, so its trainer may hold any patient of the data set {state.dataset}; "
-        "add --only NAME for each data set that has this patient"
+        f"{state.job} has no cohort, so its trainer may hold any patient of the dataset {state.dataset}; "
+        "add --only NAME for each dataset that has this patient"
     )
 
 
@@ -321,7 +321,7 @@ class _Place:
 
 
 def _add_local_records(answer: Answer, top: Folder, places: Collection[_Place], *, erase: bool) -> None:
-    """Add the records of the data sets that have the patient to an answer, and with `erase` delete them."""
+    """Add the records of the datasets that have the patient to an answer, and with `erase` delete them."""
     source = source_of_sites(top.out)  # also if the copies have been deleted
     owners: dict[Path, _Place] = {}
     for place in places:
@@ -367,7 +367,7 @@ def import_states(given: Path | None) -> list[Path]:
 def search_imports(name: str, folders: Collection[Path], answer: Answer, *, erase: bool, is_partial: bool) -> None:
     """Add to `answer` what the state folders of DICOM imports hold about a patient, and with `erase` delete it.
 
-    `is_partial` means that the patient withdraws from only some data sets.
+    `is_partial` means that the patient withdraws from only some datasets.
     """
     words = re.split(r"[\W_]+", caseless(names_in_line(name)[-1]))
     patient = next(filter(PSEUDONYM.fullmatch, reversed(words)), None)
@@ -448,7 +448,7 @@ def in_run(name: str, out: Path) -> list[str]:
 def _check_choice(places: set[str], only: Collection[str], kind: str, *, erase: bool) -> None:
     """Raise an InputError if `only` names a place without the patient, or if an erasure would be ambiguous.
 
-    `places` are the sites or data sets that have the patient's name. Each may use that name for another person.
+    `places` are the sites or datasets that have the patient's name. Each may use that name for another person.
     """
     if unknown := sorted(set(only) - places):
         raise InputError(f"--only {unknown[0]}: no such {kind} has this patient; list them without --only and --erase")

@@ -126,7 +126,7 @@ def review(subject: Subject) -> Review:
 def _purpose(account: Account) -> str:
     plan = account.plan
     verb = "train" if account.sends_updates else "test"
-    data = f'your data set "{plan.data.dataset}"'
+    data = f'your dataset "{plan.data.dataset}"'
     commands = commands_of(plan)
     if commands is None or account.is_foreign:
         return (
@@ -175,7 +175,7 @@ def _stays(account: Account) -> str:
 
 def _data(subject: Subject) -> str:
     plan, inspected = subject.plan, subject.inspected
-    text = f'your data set "{plan.data.dataset}"'
+    text = f'your dataset "{plan.data.dataset}"'
     if inspected is not None and inspected.complete is not None:
         patients = f" of {inspected.patients} patients" if inspected.patients is not None else ""
         if inspected.declares_patients is False:
@@ -197,7 +197,7 @@ def _patients(account: Account) -> str:
             f"those whom the bundle lists. From release 0.6, Fedward removes those in {OPT_OUT_FILE} from its lists, "
             "or stops the site. The bundle's own code can open all files in the folder"
         )
-    chosen = f"all who are in the data set when the job first starts, except those in {OPT_OUT_FILE}"
+    chosen = f"all who are in the dataset when the job first starts, except those in {OPT_OUT_FILE}"
     if account.is_foreign:
         chosen = (
             "code that opens files by itself can use all in the folder, even test patients and those who have "
@@ -215,7 +215,7 @@ def _patients(account: Account) -> str:
             f"{chosen}. {parts}, apart from those whom the dataset's own split holds out. This is {plan.data.fold} "
             "of a cross-validation: the folds together train on each patient, and release scores of all of them"
         )
-    return f"{chosen}. {parts}, unless the data set has its own split"
+    return f"{chosen}. {parts}, unless the dataset has its own split"
 
 
 def _program(subject: Subject) -> str:
@@ -252,7 +252,7 @@ def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -
     if plan.data.patient_pattern:
         yield (
             f"The job finds patients in the names of cases by {plan.data.patient_pattern[:60]}. If that misses, and "
-            "your data set does not name them, minCases and ε protect single cases only."
+            "your dataset does not name them, minCases and ε protect single cases only."
         )
     yield from budgets.problems(subject, account)
     if account.sends_updates:

@@ -42,12 +42,12 @@ class Subject:
     """A job and what is known about it at one site, from which `fedward review` builds its summary.
 
     Attributes:
-        policy: The site's policy, with the settings that apply to the job's data set; None if it is not known.
+        policy: The site's policy, with the settings that apply to the job's dataset; None if it is not known.
         state: A text on what has been decided about the job so far.
         objection: Why the policy rejects the job.
-        inspected: The last inspection of the data set.
-        spent: The ε that the data set has spent so far; None if that is not known.
-        approved_before: The other jobs on this data set that the hospital has approved.
+        inspected: The last inspection of the dataset.
+        spent: The ε that the dataset has spent so far; None if that is not known.
+        approved_before: The other jobs on this dataset that the hospital has approved.
         traffic: The traffic estimates of `fedward plan`; empty if the model's size is not known.
         parameters: The number of parameters that the job trains; None if the model's size is not known.
         open_network: A text on the NetworkPolicies that weaken the isolation of the site's pods, whether or not the
@@ -56,7 +56,7 @@ class Subject:
         job_losses: What jobs have spent and reserved of the patients' budget, if there is one and that is known.
         backoff_limit: How often a failed trainer is restarted.
         ledger_doubt: Why the gateway's ledger may show too little. `spent` is then None.
-        last_day: The last day on which jobs may use the data set.
+        last_day: The last day on which jobs may use the dataset.
         study_digest: The digest of the terms of the job's study; None for a job file.
         study_until: The last day of the approval, if the review is of the job's whole study.
     """
@@ -129,7 +129,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
 
 
 def as_study(subject: Subject) -> Subject:
-    """Extend the review of a job to its whole study, whose approval ends with the data set's last day.
+    """Extend the review of a job to its whole study, whose approval ends with the dataset's last day.
 
     Raises:
         InputError: The job cannot stand for a study.
@@ -250,7 +250,7 @@ def _state(found: Manifest, spec: SiteJobSpec, admitted: ConditionDict) -> str:
 def _read_policy(
     namespace: str, dataset: str, run: Kubectl
 ) -> tuple[SitePolicySpec | None, InspectedDataset | None, ConditionDict | None]:
-    """Return the site's policy for a data set, that data set's last inspection, and the policy's condition Isolated.
+    """Return the site's policy for a dataset, that dataset's last inspection, and the policy's condition Isolated.
 
     That condition says whether the trainers' network is isolated. All three are None if the policy cannot be read.
     """
@@ -266,7 +266,7 @@ def _read_policy(
 
 
 def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> tuple[gateway.Spent | None, str | None]:
-    """Return what a data set has spent, if that is known, and any reason to doubt the gateway's ledger."""
+    """Return what a dataset has spent, if that is known, and any reason to doubt the gateway's ledger."""
     if policy is None:
         return None, None
     try:
@@ -287,7 +287,7 @@ def _read_job_losses(namespace: str, dataset: str, policy: SitePolicySpec | None
 
 
 def _approved_before(found: Manifest, run: Kubectl) -> Iterator[SiteJobSpec]:
-    """Yield the specs of the other approved SiteJobs in the namespace that use the same data set as `found`."""
+    """Yield the specs of the other approved SiteJobs in the namespace that use the same dataset as `found`."""
     for other in read_site_jobs(found["metadata"]["namespace"], run):
         status = status_of_site_job(other)
         is_approved = "approval" in status and "coveredBy" not in status  # nobody has reviewed a covered job

@@ -38,8 +38,8 @@ class TaskCommands:
         unused_fields: Returns the paths of fields that apply to the task, but have no effect on this plan.
         footprint: Estimates the cost of preprocessing a scan, given its fraction of non-zero voxels; None if the task
             has no estimate.
-        note_data: Stores in a run's folder what prediction needs to know of the sites' data sets, given their folders
-            with the largest data set first.
+        note_data: Stores in a run's folder what prediction needs to know of the sites' datasets, given their folders
+            with the largest dataset first.
         has_examples: Whether the report shows example cases, which `write_examples` of its program draws.
         has_private_baselines: A released field that has no effect: every private job can have baselines.
     """

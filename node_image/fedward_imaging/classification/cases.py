@@ -41,7 +41,7 @@ def load_features(
     """Read each case that the store lacks, and keep only its features.
 
     Raises:
-        RefusedError: a data set cannot be used.
+        RefusedError: a dataset cannot be used.
     """
     channels = wanted_channels(plan.data)
 
@@ -62,7 +62,7 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[P
     """Read each case, and cache its pictures while there is room.
 
     Raises:
-        RefusedError: a data set cannot be used.
+        RefusedError: a dataset cannot be used.
     """
 
     def prepare(_: Folder, scan: Scan) -> Arrays:
@@ -85,7 +85,7 @@ def classes_in(examples: Sequence[Example[Any]]) -> Classes:
 def _load(
     folders: Sequence[Path], plan: Plan, check: Callable[[Folder], list[Checked[T]]], *, is_external: bool
 ) -> Split[Example[T]]:
-    """Load and split the cases of each data set folder separately, and join the results.
+    """Load and split the cases of each dataset folder separately, and join the results.
 
     Only a baseline, which trains on the pooled data of all sites, has several folders. Its case names get a prefix.
     """

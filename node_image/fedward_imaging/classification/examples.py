@@ -59,7 +59,7 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     note_i: a sentence with the given class and the model's probabilities.
 
     Raises:
-        RefusedError: the data set cannot be used.
+        RefusedError: the dataset cannot be used.
     """
     device, threads = prepare_device()
     dataset = open_dataset(data, Selection.for_job(plan, is_external=plan.only_tests))

@@ -51,7 +51,7 @@ class FeatureStore:
         return features
 
     def drop_unused(self) -> None:
-        """Delete the features of cases that have left the data set, such as those of patients who opted out."""
+        """Delete the features of cases that have left the dataset, such as those of patients who opted out."""
         self._store.keep_only(self._used)
 
     def delete(self) -> None:

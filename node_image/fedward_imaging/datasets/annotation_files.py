@@ -1,4 +1,4 @@
-"""Recognise the files in which annotation tools store outlines. They need an import before they are a data set."""
+"""Recognise the files in which annotation tools store outlines. They need an import before they are a dataset."""
 
 from __future__ import annotations
 

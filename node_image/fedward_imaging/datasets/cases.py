@@ -1,4 +1,4 @@
-"""The records that describe a data set's folder: its cases, their files, and the warnings about them."""
+"""The records that describe a dataset's folder: its cases, their files, and the warnings about them."""
 
 from __future__ import annotations
 
@@ -110,16 +110,16 @@ class Case:
         images: the image of each channel; some may be missing.
         label: the label map, if there is one.
         masks: instead of a label map, a file for each label.
-        patient: the patient's name, if the data set declares it.
+        patient: the patient's name, if the dataset declares it.
         side: the declared split, if any: "training", "validation", "test" or "" for left out.
         fault: the arguments of the `RefusedError` that says why the files do not make a case.
         classes: the case's class for each target where the class is known.
         lines: the line numbers of the case's rows in the table of labels.
         table: the path of the table of labels that has these rows.
         aliases: other names of the case or its patient, which an opt-out can use.
-        is_blank: the case has no mask, and the data set declares that such a scan shows no label.
+        is_blank: the case has no mask, and the dataset declares that such a scan shows no label.
         has_other_class: the case has a class that the job does not list.
-        skips_slices: the data set declares that a slice without any label was not drawn.
+        skips_slices: the dataset declares that a slice without any label was not drawn.
         may_lack_channels: a channel without a file is read as zeros.
         unread_images: the files that may be a missing channel under a wrong name.
         has_short_list: the case lists fewer files than there are channels, so the missing channel is not known.
@@ -175,7 +175,7 @@ class Case:
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A warning about a data set.
+    """A warning about a dataset.
 
     The fields `cases` and `setting` can name patients or files, so they must stay at the site. The others do not.
 
@@ -210,8 +210,8 @@ class Origin:
     """Where a case of a pool comes from.
 
     Attributes:
-        folder: the data set of the case's site.
-        case: the case as that data set has it.
+        folder: the dataset of the case's site.
+        case: the case as that dataset has it.
         patient: the patient's name in the pool.
     """
 
@@ -224,7 +224,7 @@ class Origin:
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """What was found in a data set's folder.
+    """What was found in a dataset's folder.
 
     Attributes:
         format: the layout as in `data.format`, or "masks" or "pairs"; for classification "table" or "folders".
@@ -237,9 +237,9 @@ class Folder:
         overlapping: whether a voxel can have several labels. For masks, only a scan's `legend` shows if one does.
         missing_is_empty: the site declares that a missing mask or segment means that the label is absent.
         test_cases: the scans without labels that dataset.json lists for testing; they are never read.
-        root: the data set's folder.
+        root: the dataset's folder.
         description: the path of dataset.json, if there is one.
-        notices: warnings about the data set's files and declarations.
+        notices: warnings about the dataset's files and declarations.
         named_by: for each label that dataset.json does not declare, the cases with a mask or segment of that name.
         declares_order: dataset.json gives the painting order.
         targets: the names of the classification targets; empty for segmentation.
@@ -253,11 +253,11 @@ class Folder:
         sources: where the "cases", "classes", "patients" and "split" come from, for `data check` to show.
         columns: the names of the tables' columns by their use, for `data check` to show.
         unused: the files that are not read, each with the reason.
-        may_lack_channels: the data set is read for a job that accepts cases with missing channels.
+        may_lack_channels: the dataset is read for a job that accepts cases with missing channels.
         has_distinct_patients: the site declares that cases belong to different patients, unless a source joins them.
-        origins: if the data set is a pool of other data sets, the origin of each case by its name.
+        origins: if the dataset is a pool of other datasets, the origin of each case by its name.
         split_files: the lists and tables whose split is followed.
-        split_fault: the arguments of the `RefusedError` that says why the data set's own split cannot be read.
+        split_fault: the arguments of the `RefusedError` that says why the dataset's own split cannot be read.
         patient_tables: the tables beside a standard layout whose patients the split keeps together.
         absent_names: the names in `split_files` that fit no case.
     """
@@ -298,7 +298,7 @@ class Folder:
 
     @property
     def skips_slices(self) -> bool:
-        """Whether the data set declares that a slice without any label was not annotated, rather than found empty."""
+        """Whether the dataset declares that a slice without any label was not annotated, rather than found empty."""
         return any(case.skips_slices for case in self.cases)
 
     @property
@@ -307,11 +307,11 @@ class Folder:
         return not self.targets
 
     def home_of(self, case: Case) -> Folder:
-        """Return the data set whose labels a case is read with: in a pool that of its site, and otherwise this one."""
+        """Return the dataset whose labels a case is read with: in a pool that of its site, and otherwise this one."""
         return self.origins[case.name].folder if self.origins else self
 
     def in_own_spelling(self, legend: Labels) -> Labels:
-        """Return a scan's legend with the names of this data set's labels, which a pool's sites may spell otherwise."""
+        """Return a scan's legend with the names of this dataset's labels, which a pool's sites may spell otherwise."""
         if not self.origins:
             return legend
 
@@ -321,7 +321,7 @@ class Folder:
         return {name: frozenset().union(*synonyms_of(name)) for name in self.labels} | dict(legend)
 
     def in_own_order(self, wanted: Sequence[str]) -> tuple[str, ...]:
-        """Return the `wanted` channels in the order in which the data set has them."""
+        """Return the `wanted` channels in the order in which the dataset has them."""
         # Colour pictures can also be read as grey.
         offered = dict.fromkeys([*self.channels, *(channel for case in self.cases for channel in case.images), *wanted])
         return tuple(channel for channel in offered if channel in wanted)
@@ -331,7 +331,7 @@ class Folder:
         return replace(self, sources={**self.sources, topic: source})
 
     def is_unclassified(self, case: Case) -> bool:
-        """Return whether this is a classification data set in which the case has no known class.
+        """Return whether this is a classification dataset in which the case has no known class.
 
         Such a case is left out without an error.
         """

@@ -1,4 +1,4 @@
-"""Load a data set for classification, through the same checks, cohort and split as one for segmentation."""
+"""Load a dataset for classification, through the same checks, cohort and split as one for segmentation."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from fedward_protocol.plan import Data
 
 @dataclass(frozen=True, slots=True)
 class Example(Generic[T]):
-    """A usable case of a classification data set, with its patient, its classes and its prepared scan.
+    """A usable case of a classification dataset, with its patient, its classes and its prepared scan.
 
     Attributes:
         classes: for each target, the position of the case's class among the target's; None where it is unknown.
@@ -63,7 +63,7 @@ def load_examples(
     """Find, check and divide the cases that have a class of at least one target.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         data: the `data` section of the job's plan.
         targets: the job's targets, each with its classes.
         seed: the seed of the split.
@@ -72,7 +72,7 @@ def load_examples(
         is_external: make every usable case a test case.
 
     Raises:
-        RefusedError: the data set cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
+        RefusedError: the dataset cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
     """
 
     def check_wanted(wanted: Folder) -> list[Checked[T]]:

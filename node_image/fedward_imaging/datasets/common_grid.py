@@ -20,7 +20,7 @@ def with_common_grid(folder: Folder) -> Folder:
     """Record in each case the channel onto whose grid its other files are resampled ("resampleTo" in dataset.json).
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if "resampleTo" names no channel of the data set.
+        RefusedError: DATASET_FORMAT_UNKNOWN if "resampleTo" names no channel of the dataset.
     """
     channel = read_description(folder.description).grid_channel if folder.description else ""
     if not channel:

@@ -1,4 +1,4 @@
-"""Functions that find, check and split a data set's cases in one call.
+"""Functions that find, check and split a dataset's cases in one call.
 
 They are kept for programs that were written for earlier releases. New code calls `opening.open_dataset`.
 """
@@ -73,12 +73,12 @@ def load(
     *,
     is_external: bool = False,
 ) -> Split[T]:
-    """Find, check and split the cases of a data set.
+    """Find, check and split the cases of a dataset.
 
     Within a job, the cases and splits that were fixed when the job first read the data (its cohort) are kept.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         data: the `data` section of the job's plan.
         seed: the seed of the split.
         prepare: returns the function that converts a case and its scan into an item of the result.
@@ -86,7 +86,7 @@ def load(
         is_external: make every usable case a test case.
 
     Raises:
-        RefusedError: the data set cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
+        RefusedError: the dataset cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
     """
     return load_folder(find_cases(root, data.format), data, seed, prepare, threads, is_external=is_external)
 

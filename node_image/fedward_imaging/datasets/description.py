@@ -58,7 +58,7 @@ _COLUMN_KEYS = {role: f"{role}Column" for role in ("scan", "patient", "split")}
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """A dataset.json; empty for a data set without one.
+    """A dataset.json; empty for a dataset without one.
 
     pydantic reads each attribute from the key that is its alias. `parse_description` adds those without one.
 
@@ -172,11 +172,11 @@ def check_file_names(root: Path, reason: Reason) -> None:
 def find_description(root: Path, files: Sequence[Path]) -> Description:
     """Read the least deeply nested dataset.json among `files`; return an empty description if there is none.
 
-    Raise RefusedError if several are equally deep, because `root` then holds several data sets.
+    Raise RefusedError if several are equally deep, because `root` then holds several datasets.
     """
     paths = sorted((path for path in files if path.name == DESCRIPTION), key=lambda path: len(path.parts))
     if len(paths) > 1 and len(paths[0].parts) == len(paths[1].parts):
-        cause = "the folder holds several data sets with a dataset.json each"
+        cause = "the folder holds several datasets with a dataset.json each"
         remedy = "give the folder of one of them"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return read_description(paths[0]) if paths else Description(root)

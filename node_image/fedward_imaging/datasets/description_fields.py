@@ -205,7 +205,7 @@ def _ending(declared: Any) -> str:
 
 
 def _targets(declared: Any) -> tuple[str, ...]:
-    # Data sets that were only segmented may use the key for something else, so other forms are no error.
+    # Datasets that were only segmented may use the key for something else, so other forms are no error.
     names = [declared] if isinstance(declared, str) else declared
     return tuple(name for name in names if isinstance(name, str)) if isinstance(names, list | dict) else ()
 

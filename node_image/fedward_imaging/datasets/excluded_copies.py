@@ -25,7 +25,7 @@ _SAMPLE_BYTES = 1 << 14
 
 
 class Originals:
-    """The excluded cases of a data set, with which the other cases are compared.
+    """The excluded cases of a dataset, with which the other cases are compared.
 
     The scan of a patient who has opted out is excluded whatever its labels. A copy of a case that is set aside must
     have the same labels too, because the same scan with other labels is usually its correction.

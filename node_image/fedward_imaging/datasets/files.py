@@ -30,11 +30,11 @@ def walk(root: Path) -> tuple[list[Path], int]:
         if not any(root.iterdir()):
             raise FileNotFoundError
     except (FileNotFoundError, NotADirectoryError):
-        cause = "the data set's folder is missing or empty"
+        cause = "the dataset's folder is missing or empty"
         remedy = "check the volume's path"
         raise RefusedError(Reason.DATASET_EMPTY, cause, remedy) from None
     except OSError as error:
-        detail = f"the data set's folder cannot be opened ({type(error).__name__})"
+        detail = f"the dataset's folder cannot be opened ({type(error).__name__})"
         raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
     files: list[Path] = []
     unopened: list[OSError] = []

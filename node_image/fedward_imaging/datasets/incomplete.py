@@ -26,9 +26,9 @@ def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
 
 
 def check_offered(folder: Folder, channels: Sequence[str]) -> None:
-    """Raise an error if the job needs `channels` that no case of the data set has.
+    """Raise an error if the job needs `channels` that no case of the dataset has.
 
-    There is no error if the job accepts missing channels and the data set simply has fewer, rather than channels of
+    There is no error if the job accepts missing channels and the dataset simply has fewer, rather than channels of
     other names.
 
     Raises:
@@ -41,7 +41,7 @@ def check_offered(folder: Folder, channels: Sequence[str]) -> None:
 
 
 def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
-    """Return a copy of a segmentation data set in which labelled cases are allowed to lack some of `channels`.
+    """Return a copy of a segmentation dataset in which labelled cases are allowed to lack some of `channels`.
 
     A case is not allowed to if an unused image in the folder could be its missing channel under a wrong name. A data
     set without masks is returned unchanged, because a classifier needs every channel.

@@ -1,4 +1,4 @@
-"""Count a data set's cases and problems for the site's operator. The result may reach the hub, and names no file."""
+"""Count a dataset's cases and problems for the site's operator. The result may reach the hub, and names no file."""
 
 from __future__ import annotations
 

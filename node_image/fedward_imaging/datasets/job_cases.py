@@ -40,7 +40,7 @@ class Split(Generic[T]):
     Attributes:
         skipped: number of unusable cases.
         patients: the patient of each training case.
-        notices: warnings about the data set.
+        notices: warnings about the dataset.
         test: the test cases; empty without `data.testFraction` or `data.fold`.
         names: for "validation" and "test", the name and the patient of each case.
         listed: the cases of all three splits.

@@ -1,4 +1,4 @@
-"""Read a data set's JSON files. Errors give positions and never content, which may name a patient."""
+"""Read a dataset's JSON files. Errors give positions and never content, which may name a patient."""
 
 from __future__ import annotations
 

@@ -38,19 +38,19 @@ def wanted_channels(data: Data) -> tuple[str, ...]:
     """
     channels = tuple(map(channel_name, data.modalities))
     if len(set(channels)) < len(channels):
-        remedy = f"for a data set that repeats the name, write {', '.join(distinct_channels(channels))}"
+        remedy = f"for a dataset that repeats the name, write {', '.join(distinct_channels(channels))}"
         raise RefusedError(Reason.MODALITY_MISSING, "data.modalities names the same modality twice", remedy)
     return channels
 
 
 def missing_channels(absent: Iterable[str], own: Sequence[str], offered: Iterable[str]) -> RefusedError:
-    """Return the error for a job that needs the `absent` channels, which a data set lacks.
+    """Return the error for a job that needs the `absent` channels, which a dataset lacks.
 
-    The remedy lists the data set's `own` channels, and then the other `offered` ones, such as a picture's colours.
+    The remedy lists the dataset's `own` channels, and then the other `offered` ones, such as a picture's colours.
     """
     others = ", ".join(name for name in offered if name not in own)
     detail = f"data.modalities names {', '.join(absent)}"
-    remedy = f"the data set has {', '.join(own)}"
+    remedy = f"the dataset has {', '.join(own)}"
     return RefusedError(Reason.MODALITY_MISSING, detail, f"{remedy}, or {others}" if others else remedy)
 
 

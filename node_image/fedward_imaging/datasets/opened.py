@@ -1,4 +1,4 @@
-"""A data set before and after its scans are read. Get one from `opening`, which also opens pools."""
+"""A dataset before and after its scans are read. Get one from `opening`, which also opens pools."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class DeclaredCase:
     """A case with its patient, its split and any reason to exclude it, as far as known without reading the scan.
 
     Attributes:
-        split: "training", "validation" or "test"; "" if the data set's own split omits the case, or reserves another
+        split: "training", "validation" or "test"; "" if the dataset's own split omits the case, or reserves another
             case of its patient for validation or test; None if the job chooses the split at random.
     """
 
@@ -71,7 +71,7 @@ class PlacedCase(Generic[T]):
     """A case that has been read and checked, with its final patient and split.
 
     Attributes:
-        patient: Cases with equal images have one patient, whatever the data set declares.
+        patient: Cases with equal images have one patient, whatever the dataset declares.
         split: "training", "validation", "test", or "" if the case is not used.
     """
 
@@ -120,7 +120,7 @@ def _find(root: Path, selection: Selection) -> Folder:
 
 
 class Dataset:
-    """A data set whose patients, opt-outs and exclusions are known, but whose scans have not been read yet.
+    """A dataset whose patients, opt-outs and exclusions are known, but whose scans have not been read yet.
 
     Attributes:
         folder: All that was found, also the excluded cases. Take cases from `declared` or `check` instead.
@@ -164,7 +164,7 @@ class Dataset:
         The separate test scans that dataset.json lists come last. A job's cohort has no effect on the result.
 
         Raises:
-            RefusedError: MALFORMED if the data set's split cannot be followed.
+            RefusedError: MALFORMED if the dataset's split cannot be followed.
         """
         data = self.selection.data
         opted_out = self.opt_outs.excluded
@@ -233,7 +233,7 @@ class Dataset:
         """Read the cases that may be used, and split their patients.
 
         Raises:
-            RefusedError: before any case is read, if the data set lacks a channel, its split cannot be followed, a
+            RefusedError: before any case is read, if the dataset lacks a channel, its split cannot be followed, a
                 file with exclusions is not read, or every case is excluded.
         """
         self.check_channels()
@@ -253,7 +253,7 @@ class Dataset:
         return self._placed(checked)
 
     def check_channels(self) -> None:
-        """Raise RefusedError (MODALITY_MISSING) if the data set lacks a channel that is read."""
+        """Raise RefusedError (MODALITY_MISSING) if the dataset lacks a channel that is read."""
         check_offered(self.folder, self.channels)
 
     def exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
@@ -349,7 +349,7 @@ class Dataset:
         return [is_enrolled and each is None for each, is_enrolled in zip(exclusions, self._is_enrolled, strict=True)]
 
     def _why_empty(self, exclusions: set[Exclusion | None]) -> tuple[str, str]:
-        """Return the error's cause and remedy for a data set whose cases are all excluded, for example by opt-outs."""
+        """Return the error's cause and remedy for a dataset whose cases are all excluded, for example by opt-outs."""
         if Exclusion.SET_ASIDE in exclusions:
             return "all cases are set aside", 'shorten "setAside" in dataset.json'
         if Exclusion.NO_CLASS in exclusions:
@@ -365,7 +365,7 @@ class Dataset:
 
 @dataclass(frozen=True, slots=True)
 class CheckedDataset(Generic[T]):
-    """A data set that has been read and split, as a new job would split it.
+    """A dataset that has been read and split, as a new job would split it.
 
     Attributes:
         cases: One for each case of the folder. An excluded case counts as unusable.

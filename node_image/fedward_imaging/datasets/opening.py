@@ -1,4 +1,4 @@
-"""Open a data set, and apply all that its hospital has declared: patients, opt-outs, splits and cases set aside.
+"""Open a dataset, and apply all that its hospital has declared: patients, opt-outs, splits and cases set aside.
 
 Checks, inspections, the built-in tasks and researchers' programs all come this way, and go as far as they need:
 
@@ -50,10 +50,10 @@ __all__ = [
 
 
 def open_dataset(root: Path, selection: Selection) -> Dataset:
-    """Find a data set's cases and patients, and exclude those that must not be read.
+    """Find a dataset's cases and patients, and exclude those that must not be read.
 
     Raises:
-        RefusedError: no cases are found, or the data set's description, tables or opt-outs cannot be followed.
+        RefusedError: no cases are found, or the dataset's description, tables or opt-outs cannot be followed.
     """
     if is_pool(root):
         return open_pool(root, selection)
@@ -63,7 +63,7 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
 
 
 def find_labels(root: Path, layout: str) -> Folder:
-    """Return a data set's `Folder` without its cases, for callers that need only the names and values of its labels.
+    """Return a dataset's `Folder` without its cases, for callers that need only the names and values of its labels.
 
     Raises:
         RefusedError: no cases with masks are found, or dataset.json is invalid.
@@ -75,9 +75,9 @@ def find_labels(root: Path, layout: str) -> Folder:
 
 
 def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:
-    """Return a function that reads and checks a data set's cases, and stores the result of `keep` for each scan.
+    """Return a function that reads and checks a dataset's cases, and stores the result of `keep` for each scan.
 
-    If the data set mixes 2D images and volumes, the rarer kind is marked as unusable.
+    If the dataset mixes 2D images and volumes, the rarer kind is marked as unusable.
     """
     return lambda folder: with_common_dimensions(check(folder, channels, keep, threads))
 
@@ -88,7 +88,7 @@ def recorded_reader(
     measure: Measure[T] | None = None,
     progress: Callable[[int], None] | None = None,
 ) -> Reader[T]:
-    """Return a reader like `scan_reader` that decodes only the cases which the data set's record lacks.
+    """Return a reader like `scan_reader` that decodes only the cases which the dataset's record lacks.
 
     It keeps the value of `measure`, if any. `progress` is called with the number of all cases after each one.
     """

@@ -61,7 +61,7 @@ class PathPattern:
         """
         text = text.strip().replace("\\", "/").removeprefix("./")
         if re.match(r"/|[A-Za-z]:/", text) or ".." in text.split("/"):
-            raise PatternError("leads out of the data set", "give the path from the folder of dataset.json")
+            raise PatternError("leads out of the dataset", "give the path from the folder of dataset.json")
         if not text or text.endswith("/"):
             raise PatternError("names no files", "end it with their name, such as {case}.png")
         parts = tuple(filter(None, _WILDCARD.split(stem_of(text.removesuffix(".*")))))

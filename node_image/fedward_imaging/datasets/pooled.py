@@ -1,6 +1,6 @@
-"""Open a pool: the cases of several data sets as one, each with the split that it has at its own site.
+"""Open a pool: the cases of several datasets as one, each with the split that it has at its own site.
 
-Each site is opened like any other data set, so its opt-outs and the cases that it has set aside keep applying.
+Each site is opened like any other dataset, so its opt-outs and the cases that it has set aside keep applying.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def open_pool(root: Path, selection: Selection) -> PooledDataset:
     """Open the pool in the folder `root`.
 
     Raises:
-        RefusedError: a site's data set cannot be used, or the folder holds more than the pool's file.
+        RefusedError: a site's dataset cannot be used, or the folder holds more than the pool's file.
     """
     if walk(root)[0] != [root / POOL_FILE]:
         cause = f"the folder of a pool holds other files than {POOL_FILE}, which would not be followed"
@@ -41,7 +41,7 @@ def open_pool(root: Path, selection: Selection) -> PooledDataset:
 
 
 class PooledDataset(Dataset):
-    """A data set that consists of cases of other data sets. A case is named after its site, as in north/case_7.
+    """A dataset that consists of cases of other datasets. A case is named after its site, as in north/case_7.
 
     Patients of different sites are different patients, whatever their names or scans.
     """

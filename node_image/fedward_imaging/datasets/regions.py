@@ -1,4 +1,4 @@
-"""Relate a data set's labels to the regions that a job segments."""
+"""Relate a dataset's labels to the regions that a job segments."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def region_codes(
     Label values that belong to the same set of regions form one "part". Part 0 belongs to no region.
 
     Args:
-        labels: the labels of the data set, or a scan's legend.
+        labels: the labels of the dataset, or a scan's legend.
         data: the `data` section of the job's plan.
         may_list: whether an error may list the labels; one that is named after a file may name a patient.
 
@@ -46,7 +46,7 @@ def region_codes(
         a region (parts, regions): 0 for no, 1 for yes, 2 for voxels to ignore.
 
     Raises:
-        RefusedError: LABEL_CONVENTION if the data set does not name the labels.
+        RefusedError: LABEL_CONVENTION if the dataset does not name the labels.
     """
     regions = [{value for name in names for value in labels[name]} for names in _region_labels(labels, data, may_list)]
     if not data.regions and not set() < regions[2] < regions[1] < regions[0]:
@@ -79,7 +79,7 @@ def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
 
 
 def check_labels(folder: Folder, data: Data) -> None:
-    """Raise RefusedError (LABEL_CONVENTION) if a data set lacks the labels that the job's regions need."""
+    """Raise RefusedError (LABEL_CONVENTION) if a dataset lacks the labels that the job's regions need."""
     sites = {origin.site: origin.folder for origin in folder.origins.values()}
     for home in sites.values() or [folder]:
         region_codes(home.labels, data, may_list=not home.named_by)
@@ -93,7 +93,7 @@ def used_labels(labels: Labels, data: Data) -> set[str]:
 
 
 def _region_labels(labels: Labels, data: Data, may_list: bool) -> list[list[str]]:
-    """Return each region's labels in the data set's spelling."""
+    """Return each region's labels in the dataset's spelling."""
     spellings = defaultdict(list)
     for name in labels:
         spellings[label_name(name)].append(name)
@@ -107,7 +107,7 @@ def _region_labels(labels: Labels, data: Data, may_list: bool) -> list[list[str]
                 cause = f"data.regions.{region} names {name!r}"
                 remedy = f"{_known(labels, may_list)}"
                 raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
-            # Synonyms such as necrosis and non-enhancing tumour stay apart where a data set has both.
+            # Synonyms such as necrosis and non-enhancing tumour stay apart where a dataset has both.
             found += [name] if name in labels else spellings[label_name(name)]
         regions.append(found)
     return regions
@@ -115,8 +115,8 @@ def _region_labels(labels: Labels, data: Data, may_list: bool) -> list[list[str]
 
 def _known(labels: Labels, may_list: bool) -> str:
     if not may_list:
-        return "the data set's labels are what `fedward data check` lists at the site"
-    return f"the data set's labels are {', '.join(list(labels)[:10])}"
+        return "the dataset's labels are what `fedward data check` lists at the site"
+    return f"the dataset's labels are {', '.join(list(labels)[:10])}"
 
 
 def painting_order(labels: Labels, class_order: Sequence[int]) -> dict[str, int]:

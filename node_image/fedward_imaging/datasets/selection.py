@@ -1,6 +1,6 @@
-"""The settings with which a job or `data check` opens a data set, such as its channels, targets and split.
+"""The settings with which a job or `data check` opens a dataset, such as its channels, targets and split.
 
-What the hospital declares about the data set is not here, but in the data set's own files.
+What the hospital declares about the dataset is not here, but in the dataset's own files.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from fedward_protocol.tasks import BuiltInTask
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The settings with which a job or `data check` opens a data set.
+    """The settings with which a job or `data check` opens a dataset.
 
     Attributes:
         data: The `data` section of a plan. It gives the format, the pattern of patients and the sizes of the splits.
         seed: The seed of the split, unless `data` has its own.
         task: The task whose labels are read. Without one, the targets decide, or else the content of the folder.
         targets: The columns to predict, each with its classes as far as they are listed.
-        channels: The channels to read, or None for all that the data set has.
+        channels: The channels to read, or None for all that the dataset has.
         may_lack_channels: A case with masks is usable although it lacks a channel.
         is_external: Every usable case is a test case.
         counts_other_classes: A case whose class the job does not list is in the cohort and in the numbers of cases.
@@ -51,7 +51,7 @@ class Selection:
 
     @classmethod
     def for_job(cls, plan: Plan, *, is_external: bool = False) -> Selection:
-        """Return the settings with which a site opens its data set for the job with this plan.
+        """Return the settings with which a site opens its dataset for the job with this plan.
 
         Raises:
             RefusedError: MODALITY_MISSING if the plan names a channel twice.
@@ -73,7 +73,7 @@ class Selection:
 
     @classmethod
     def for_check(cls, data: Data | None = None, *, layout: str = "auto", targets: Wanted | None = None) -> Selection:
-        """Return the settings with which to check a data set without a job: all channels, and every usable case.
+        """Return the settings with which to check a dataset without a job: all channels, and every usable case.
 
         `layout` replaces `data.format` if that is "auto".
         """
@@ -94,5 +94,5 @@ def _has_patient_privacy(training: Training, evaluation: Evaluation) -> bool:
 
 
 def check_patient_pattern(data: Data) -> None:
-    """Refuse a `data.patientPattern` that is no regular expression, before any site opens its data set."""
+    """Refuse a `data.patientPattern` that is no regular expression, before any site opens its dataset."""
     group_cases([Case("", {}, None)], data.patient_pattern)

@@ -1,4 +1,4 @@
-"""Tell a folder of several data sets from one data set whose sub-folders are its patients, classes or splits."""
+"""Tell a folder of several datasets from one dataset whose sub-folders are its patients, classes or splits."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from fedward_imaging.datasets.tables.label_table import TABLE
 
 
 def is_described(folder: Path) -> bool:
-    """Return whether a folder shows that it is a data set, by its own dataset.json or labels.csv."""
+    """Return whether a folder shows that it is a dataset, by its own dataset.json or labels.csv."""
     return any((folder / name).is_file() for name in (DESCRIPTION, TABLE))
 
 
 def training_sets(folders: Sequence[Path]) -> list[Path]:
-    """Return the sub-folders of one folder without its test part, or none if they could be parts of one data set."""
+    """Return the sub-folders of one folder without its test part, or none if they could be parts of one dataset."""
     training = [folder for folder in folders if split_named(folder.name) != TEST]
     are_separate = all(map(is_described, folders)) and not any(split_within(folder.name) for folder in training)
     return training if are_separate else []

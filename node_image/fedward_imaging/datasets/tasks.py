@@ -1,4 +1,4 @@
-"""How each built-in task finds the cases of a data set, and their labels."""
+"""How each built-in task finds the cases of a dataset, and their labels."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def find_labelled(root: Path, targets: Wanted | None, layout: str, task: BuiltIn
     """Find the cases of a task, without reading an image.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         targets: the job's targets, each with its classes as far as they are listed.
         layout: the value of `data.format`.
         task: the task whose labels are read; by default classification with targets, else segmentation.

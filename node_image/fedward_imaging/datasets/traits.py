@@ -1,4 +1,4 @@
-"""Find the properties of a data set that affect how its scores must be read. A trainer reports them to the hub."""
+"""Find the properties of a dataset that affect how its scores must be read. A trainer reports them to the hub."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from fedward_protocol.plan import Data
 
 
 def traits_of(cases: Sequence[Listed[Any]], data: Data) -> tuple[str, ...]:
-    """Return the codes of those properties of the cases' data sets that readers of the scores should know.
+    """Return the codes of those properties of the cases' datasets that readers of the scores should know.
 
-    There are two: a data set does not declare its patients, or its masks leave some slices unlabelled. The codes depend
+    There are two: a dataset does not declare its patients, or its masks leave some slices unlabelled. The codes depend
     only on declarations, never on the content of a scan or mask.
     """
     folders = {case.folder.root: case.folder for case in cases}.values()

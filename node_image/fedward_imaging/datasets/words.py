@@ -34,7 +34,7 @@ def pieces_of(word: str) -> Words:
 
 
 def folders_of(root: Path, path: Path) -> Words:
-    """Return the names of the folders between a data set's folder and a file."""
+    """Return the names of the folders between a dataset's folder and a file."""
     depth = len(root.parts)
     if path.parts[:depth] == root.parts and ".." not in path.parts[depth:]:
         return path.parts[depth:-1]

@@ -1,1 +1,1 @@
-"""Turn a DICOM export into a data set; `run.import_dicom` puts the steps together."""
+"""Turn a DICOM export into a dataset; `run.import_dicom` puts the steps together."""

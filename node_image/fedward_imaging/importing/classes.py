@@ -155,7 +155,7 @@ def read_hospital_table(path: Path, targets: Sequence[str]) -> HospitalTable:
 def _column_of_classes(table: Table, target: str) -> int:
     """Return the position of a target's column in a hospital's table.
 
-    Raise an error if the column seems to hold identifiers or free text, which must not be copied into the data set.
+    Raise an error if the column seems to hold identifiers or free text, which must not be copied into the dataset.
     """
     column = columns.target_column(table, target)
     counts = Counter(class_name(cell) for cell in table.values(column) if columns.class_in(cell))
@@ -205,7 +205,7 @@ def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
 
 
 def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report: ImportReport) -> tuple[Cells, Cells]:
-    """Update a case's row in the data set's labels.csv from the hospital's table, but keep a person's edits.
+    """Update a case's row in the dataset's labels.csv from the hospital's table, but keep a person's edits.
 
     Args:
         case: the case's name.
@@ -240,7 +240,7 @@ def _with_cells(cells: Cells, new: Cells) -> Cells:
 
 
 def write_table(folder: Path, subjects: Sequence[Subject], cells: Mapping[str, Cells], targets: Sequence[str]) -> None:
-    """Write the data set's labels.csv, with a row for each case that has any value; delete it if there is no such case.
+    """Write the dataset's labels.csv, with a row for each case that has any value; delete it if there is no such case.
 
     `cells` holds each case's values by column. Columns and cases in it that a person has added are written too.
     """

@@ -1,4 +1,4 @@
-"""Convert one case's DICOM series and contours into the image and mask files of a data set.
+"""Convert one case's DICOM series and contours into the image and mask files of a dataset.
 
 These files hold only voxels and their positions, and no text from any DICOM header.
 """
@@ -30,7 +30,7 @@ ENDING = ".nii.gz"
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """One case for a worker process to convert. Its files are written below `folder`, in the layout of a data set."""
+    """One case for a worker process to convert. Its files are written below `folder`, in the layout of a dataset."""
 
     name: str
     case: Case

@@ -1,4 +1,4 @@
-"""Write the channels, labels and targets of an import's rules into the data set's dataset.json.
+"""Write the channels, labels and targets of an import's rules into the dataset's dataset.json.
 
 A field changes only where the rules have changed since the last import, so that edits by hand are kept.
 """

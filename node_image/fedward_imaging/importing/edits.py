@@ -15,9 +15,9 @@ _FOLDERS = ("imagesTr", "imagesTs", "labelsTr", "labelsTs")
 
 
 class Edits:
-    """Finds the scans and masks in an imported data set that a person has changed or added.
+    """Finds the scans and masks in an imported dataset that a person has changed or added.
 
-    It lists each case's files once, when the import begins. All paths are relative to the data set.
+    It lists each case's files once, when the import begins. All paths are relative to the dataset.
     """
 
     def __init__(self, folder: Path, state: State) -> None:

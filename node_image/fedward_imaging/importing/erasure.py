@@ -26,7 +26,7 @@ _ERASED = {"erased": 1}
 
 
 def state_folders(place: Path) -> list[Path]:
-    """Return the folders in which DICOM imports keep their records, one for each data set.
+    """Return the folders in which DICOM imports keep their records, one for each dataset.
 
     `place` is either such a folder or the parent of such folders.
     """

@@ -1,4 +1,4 @@
-"""Write the files of a DICOM import into the data set's folder, and keep the list of imported cases in step with them.
+"""Write the files of a DICOM import into the dataset's folder, and keep the list of imported cases in step with them.
 
 An import can therefore be killed at any moment, and continued later.
 """
@@ -51,7 +51,7 @@ def is_of_earlier_reader(record: ImportedCase) -> bool:
 
 
 class Output:
-    """Writes the cases of a DICOM import into the data set's `folder`, and records them in `state`."""
+    """Writes the cases of a DICOM import into the dataset's `folder`, and records them in `state`."""
 
     def __init__(self, folder: Path, state: State, rules: Rules) -> None:
         self.folder = folder
@@ -74,7 +74,7 @@ class Output:
                 self._earlier_names |= {(record.patient, key): record.name for key in record.inputs}
 
     def name_of(self, case: Case) -> str:
-        """Return a case's name in the data set, which consists of pseudonyms of its patient and of its first series.
+        """Return a case's name in the dataset, which consists of pseudonyms of its patient and of its first series.
 
         A case that was imported before keeps its name when the series of an optional channel is added or removed.
         """
@@ -155,7 +155,7 @@ class Output:
         return subjects
 
     def is_as_staged(self, earlier: ImportedCase, record: ImportedCase) -> bool:
-        """Return whether a case's newly converted files in the staging folder equal those in the data set."""
+        """Return whether a case's newly converted files in the staging folder equal those in the dataset."""
         if earlier.files != record.files or not self.is_whole(earlier):
             return False
         staged = self.staging / record.name
@@ -197,7 +197,7 @@ class Output:
         self.state.store("rules", self.rules.model_dump(mode="json", by_alias=True, exclude_defaults=True))
 
     def publish(self, record: ImportedCase) -> list[str]:
-        """Move a case's files from the staging folder into the data set, unless that would overwrite a person's edits.
+        """Move a case's files from the staging folder into the dataset, unless that would overwrite a person's edits.
 
         Returns:
             The edited files that would be overwritten. If there are any, the case stays as it is.

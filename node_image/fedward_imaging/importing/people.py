@@ -59,12 +59,12 @@ class _Traits:
 
 
 class People:
-    """Assigns pseudonyms to a data set's patients. A patient keeps theirs if the ID is later spelled differently.
+    """Assigns pseudonyms to a dataset's patients. A patient keeps theirs if the ID is later spelled differently.
 
     Args:
         rules: the import's rules, which say what identifies a patient.
         pseudonym: derives a pseudonym from identifiers.
-        records: the cases that the data set already has.
+        records: the cases that the dataset already has.
     """
 
     def __init__(self, rules: Rules, pseudonym: Callable[..., str], records: Iterable[ImportedCase] = ()) -> None:
@@ -141,7 +141,7 @@ class People:
     def _own_pseudonym(self, info: SeriesInfo) -> str:
         """Derive a patient's pseudonym from their identifiers.
 
-        If the data set already has a pseudonym that was derived from their UTF-8 name misread as Latin-1, that one is
+        If the dataset already has a pseudonym that was derived from their UTF-8 name misread as Latin-1, that one is
         kept.
         """
         own = self._derive(*patient_of(info, self._rules))

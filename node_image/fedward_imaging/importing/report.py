@@ -36,11 +36,11 @@ class ImportReport:
         failed_series: the keys and UIDs of the series that match a channel's rule but gave no imported case.
         unmapped: for each SEG or RTSTRUCT structure that is mapped to no label, the number of cases that have it.
         changes: the number of cases that were added, updated, unchanged or removed.
-        labelled, unlabelled, patients: the numbers of labelled cases, unlabelled cases and patients in the data set.
+        labelled, unlabelled, patients: the numbers of labelled cases, unlabelled cases and patients in the dataset.
         classes: for each target, the number of cases of each class; "" is unknown.
         state: the state folder, which holds mapping.csv.
         withdrawn: the number of studies that were left out because of opt-outs.
-        automatic: the number of the data set's cases with labels that a program has made.
+        automatic: the number of the dataset's cases with labels that a program has made.
     """
 
     problems: Findings = field(default_factory=Findings)

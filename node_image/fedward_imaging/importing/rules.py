@@ -140,7 +140,7 @@ class Rules(_Model):
 
     @property
     def label_names(self) -> list[str]:
-        """The labels of the data set."""
+        """The labels of the dataset."""
         return [*(self.labels or ()), *self.undrawn]
 
     def is_optional(self, label: str) -> bool:

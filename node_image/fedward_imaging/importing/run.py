@@ -1,4 +1,4 @@
-"""Convert a DICOM export into a data set, or preview what the conversion would do."""
+"""Convert a DICOM export into a dataset, or preview what the conversion would do."""
 
 from __future__ import annotations
 
@@ -48,10 +48,10 @@ def import_dicom(
     progress: Progress,
     table: HospitalTable | None = None,
 ) -> None:
-    """Add what is new or changed in an export to a data set. Without rules, those of its last import apply.
+    """Add what is new or changed in an export to a dataset. Without rules, those of its last import apply.
 
     A table gives classes to the cases that it names, also to those of earlier imports. The others keep theirs.
-    Patients who have opted out are left out, and what a person has changed in the data set stays.
+    Patients who have opted out are left out, and what a person has changed in the dataset stays.
 
     Raises:
         CannotImportError: the import as a whole cannot go ahead. No case has been changed.
@@ -92,7 +92,7 @@ def preview(
     progress: Progress,
     table: HospitalTable | None = None,
 ) -> tuple[Inventory, Rules]:
-    """Fill `report` with what importing DICOM files into a new data set would do, judging by their headers alone.
+    """Fill `report` with what importing DICOM files into a new dataset would do, judging by their headers alone.
 
     Return a summary of the files' series and structures, and the import rules with any missing channels and labels
     filled in.
@@ -126,7 +126,7 @@ def preview(
 def _store_classes(
     table: HospitalTable | None, targets: list[str], cells: dict[str, Cells], output: Output, report: ImportReport
 ) -> None:
-    """Rewrite the data set's table of classes, merging its present `cells` with those of the hospital's `table`."""
+    """Rewrite the dataset's table of classes, merging its present `cells` with those of the hospital's `table`."""
     subjects = output.subjects()
     state = output.state
     given: dict[str, Cells] = state.setting("cells") if cells else {}
@@ -155,13 +155,13 @@ def _no_scans(catalogue: Catalogue, report: ImportReport) -> CannotImportError:
 def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: ImportReport) -> Rules:
     """Return the import rules with channels and labels filled in where `given` has none.
 
-    They are taken from the data set's last import, or else derived from the series and structures of the export.
+    They are taken from the dataset's last import, or else derived from the series and structures of the export.
     """
     has_cases = any(state.records())
     earlier = Rules.model_validate(state.setting("rules") if has_cases else {})
     rules = given or earlier
     if has_cases and rules.patient != earlier.patient:
-        raise CannotImportError(f"the data set has patient: {earlier.patient}; keep that, or import into a new folder")
+        raise CannotImportError(f"the dataset has patient: {earlier.patient}; keep that, or import into a new folder")
     labels = earlier.labels if rules.labels is None else rules.labels
     rules = rules.model_copy(update={"channels": rules.channels or earlier.channels, "labels": labels})
     if not rules.channels:
@@ -234,7 +234,7 @@ def _check_edits(output: Output, report: ImportReport) -> None:
         output.state.write_table(FINDINGS, ["kind", "message", "place"], report.rows())
         raise CannotImportError(
             "the rules change the channels or labels, which would overwrite changed files, so nothing was imported; "
-            "move these files out of the data set, import again, and carry the changes over to the new files. "
+            "move these files out of the dataset, import again, and carry the changes over to the new files. "
             f"{output.state.folder / FINDINGS} lists them all"
         )
 
@@ -242,7 +242,7 @@ def _check_edits(output: Output, report: ImportReport) -> None:
 def _report_conflicts(files: list[str], report: ImportReport) -> None:
     message = (
         f"{_CHANGED_BY_HAND}, and its case stays as it is although the source or the rules differ; to follow them, "
-        "move the file out of the data set, or else leave the study out of the source"
+        "move the file out of the dataset, or else leave the study out of the source"
     )
     report.changes["kept"] += report.problems.places[message].isdisjoint(files)
     for file in files:
@@ -280,7 +280,7 @@ def _remove_left_out(outdated: set[str], output: Output, report: ImportReport) -
 def _tasks(
     cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], predictions: set[str], report: ImportReport
 ) -> Iterator[Task]:
-    """Yield a conversion task for each case that is new to the data set, or has changed since its last import."""
+    """Yield a conversion task for each case that is new to the dataset, or has changed since its last import."""
     seen = set()
     for case, parts in cases:
         record = output.record_of(case, parts)

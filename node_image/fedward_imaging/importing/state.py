@@ -1,4 +1,4 @@
-"""What is kept outside the data set: the key of the pseudonyms, and which series became which case."""
+"""What is kept outside the dataset: the key of the pseudonyms, and which series became which case."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from fedward_protocol.files import replacing, write_file
 from fedward_protocol.spreadsheets import csv_text
 
 MARKER = ".fedward-import"
-"""The file that links a data set to its import state.
+"""The file that links a dataset to its import state.
 
 It holds the random name of the state's folder, and that name's pseudonym, which identifies the key.
 """
@@ -61,7 +61,7 @@ class ImportedCase:
         rules: the digest of the import's rules, which select the series and the labels.
         channels, labels: the channels and labels in the case's files; no labels if it is unlabelled.
         drawn: the labels that the case's annotations contain.
-        files: the case's paths, relative to the data set.
+        files: the case's paths, relative to the dataset.
     """
 
     name: str
@@ -81,7 +81,7 @@ class ImportedCase:
 
 
 class State:
-    """The records and settings of the imports into one data set."""
+    """The records and settings of the imports into one dataset."""
 
     def __init__(self, folder: Path, key: bytes, database: sqlite3.Connection) -> None:
         self.folder = folder
@@ -170,7 +170,7 @@ class State:
 def default_state() -> Path:
     """Return the default folder for the pseudonym key and the import records, in the user's XDG state folder.
 
-    It is not beside the data set, where trainers might mount it.
+    It is not beside the dataset, where trainers might mount it.
     """
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "fedward/import"
 
@@ -192,10 +192,10 @@ def is_empty_folder(folder: Path) -> bool:
 def check_places(source: Path | None, out: Path | None, state: Path) -> None:
     """Raise CannotImportError if the import's source, output and state folders lie within each other.
 
-    This keeps the source unchanged, and patient identifiers out of the data set. An existing `out` must also be empty
+    This keeps the source unchanged, and patient identifiers out of the dataset. An existing `out` must also be empty
     or the result of an earlier import.
     """
-    places = {"the source": source, "the data set": out, "the state (--state)": state}
+    places = {"the source": source, "the dataset": out, "the state (--state)": state}
     given = [(name, path) for name, path in places.items() if path is not None]
     for (inner_name, inner), (outer_name, outer) in permutations(given, 2):
         if inner.resolve().is_relative_to(outer.resolve()):
@@ -208,9 +208,9 @@ def check_places(source: Path | None, out: Path | None, state: Path) -> None:
 
 @contextmanager
 def open_state(root: Path, out: Path) -> Iterator[State]:
-    """Open or create the import records of the data set in `out`, and lock them against other imports.
+    """Open or create the import records of the dataset in `out`, and lock them against other imports.
 
-    `root` is the folder that holds the pseudonym key and the records of all data sets.
+    `root` is the folder that holds the pseudonym key and the records of all datasets.
     """
     root.mkdir(0o700, parents=True, exist_ok=True)
     with (root / "lock").open("w") as lock:
@@ -227,7 +227,7 @@ def open_state(root: Path, out: Path) -> Iterator[State]:
 
 
 def is_begun_by_earlier_release(root: Path, out: Path) -> bool:
-    """Return whether a release up to 0.5 made the first import into a data set."""
+    """Return whether a release up to 0.5 made the first import into a dataset."""
     if not (out / MARKER).exists() or (folder := _find_records(root, out)) is None:
         return False
     with closing(sqlite3.connect(folder / RECORDS)) as database:
@@ -235,9 +235,9 @@ def is_begun_by_earlier_release(root: Path, out: Path) -> bool:
 
 
 def _find_records(root: Path, out: Path) -> Path | None:
-    """Return the sub-folder of `root` with the import records of the data set in `out`.
+    """Return the sub-folder of `root` with the import records of the dataset in `out`.
 
-    The result is None if the data set was imported with another state folder or key.
+    The result is None if the dataset was imported with another state folder or key.
     """
     name, _, proof = (out / MARKER).read_text(errors="replace").strip().partition(" ")
     return root / name if proof == _pseudonym(_read_key(root), name) and (root / name / RECORDS).exists() else None
@@ -245,7 +245,7 @@ def _find_records(root: Path, out: Path) -> Path | None:
 
 @contextmanager
 def open_records(folder: Path, out: Path | None = None) -> Iterator[State]:
-    """Open the import records of one data set, which lie in `folder`, and lock them against other imports."""
+    """Open the import records of one dataset, which lie in `folder`, and lock them against other imports."""
     with (folder / "lock").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -1,4 +1,4 @@
-"""Keep the patients who have opted out of a data set out of its later imports."""
+"""Keep the patients who have opted out of a dataset out of its later imports."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_matching import Matches, match_lines
 from fedward_protocol.datasets.opt_outs import FILE, Line, UnreadableOptOutsError, read_opt_outs
 
-_STILL_THERE = "the data set still has a case of a patient who has opted out; delete its files"
+_STILL_THERE = "the dataset still has a case of a patient who has opted out; delete its files"
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ def _reading() -> Iterator[None]:
 
 def read_itk(path: Path) -> ImageFile:
     """Read a file; a fourth axis and the components of a voxel become channels."""
-    import SimpleITK  # large, and most data sets do not need it
+    import SimpleITK  # large, and most datasets do not need it
 
     reader = _read_header(path)
     shape = [*reader.GetSize(), reader.GetNumberOfComponents()]

@@ -26,7 +26,7 @@ from fedward_protocol.tasks import task_of_job
 class SiteCases:
     """A site's cases by split, with the numbers of cases that are unusable (`skipped`) or set aside.
 
-    `traits` are codes that affect how scores must be read, for example that the data set declares no patients.
+    `traits` are codes that affect how scores must be read, for example that the dataset declares no patients.
     """
 
     by_split: dict[str, list[Case]]
@@ -39,7 +39,7 @@ def load_cases(job: Job) -> SiteCases:
     """Read every case once to check it, and return those of the job's cohort.
 
     Raises:
-        RefusedError: the data set lacks the job's channels or labels, or has no case to train on.
+        RefusedError: the dataset lacks the job's channels or labels, or has no case to train on.
     """
     plan = Plan.model_validate(job.plan)
     if not all(job.classes.values()):

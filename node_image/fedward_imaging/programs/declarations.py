@@ -1,4 +1,4 @@
-"""Read the patients, splits and exclusions that a hospital has declared for the cases of a data set.
+"""Read the patients, splits and exclusions that a hospital has declared for the cases of a dataset.
 
 They are needed for a training program that lists its cases by itself.
 """
@@ -38,12 +38,12 @@ _log = logging.getLogger(__name__)
 
 
 def read_declarations(root: Path, data: Data) -> Declarations:
-    """Return the patients, splits, exclusions and opt-outs that the hospital has declared for a data set's cases.
+    """Return the patients, splits, exclusions and opt-outs that the hospital has declared for a dataset's cases.
 
     The result has no cases if Fedward cannot read the folder's layout, which only the training program may know.
 
     Raises:
-        RefusedError: the opt-outs cannot be read, or the data set's own split or `setAside` cannot be followed.
+        RefusedError: the opt-outs cannot be read, or the dataset's own split or `setAside` cannot be followed.
     """
     dataset = open_if_known(root, data.with_known_format())
     if dataset is None:
@@ -61,7 +61,7 @@ def read_declarations(root: Path, data: Data) -> Declarations:
 
 
 def open_if_known(root: Path, data: Data) -> Dataset | None:
-    """Open a program's data set; None if Fedward does not know its layout.
+    """Open a program's dataset; None if Fedward does not know its layout.
 
     Raises:
         RefusedError: as `read_declarations`.
@@ -82,7 +82,7 @@ def open_if_known(root: Path, data: Data) -> Dataset | None:
 
 
 def _file_that_holds_out(root: Path) -> str:
-    """Return the name of the data set's file that declares test cases or set-aside cases; "" if there is none.
+    """Return the name of the dataset's file that declares test cases or set-aside cases; "" if there is none.
 
     The result is also "" if the folder has no image in a format that Fedward reads.
     """

@@ -1,4 +1,4 @@
-"""Search for near copies in a data set whose cases a training program or a bundle may list by itself."""
+"""Search for near copies in a dataset whose cases a training program or a bundle may list by itself."""
 
 from __future__ import annotations
 

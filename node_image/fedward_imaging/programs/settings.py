@@ -14,7 +14,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 def data_of_folder(root: Path) -> dict[str, Any]:
     """Return `modalities`, and `regions` or `targets`, for a plan's `data`. Every case is read once.
 
-    A data set without masks is classified by its only target.
+    A dataset without masks is classified by its only target.
 
     Raises:
         RefusedError: the folder has no usable case, or does not show what to learn.

@@ -49,7 +49,7 @@ of the voxels of each row.
 
 "spacing" is the voxel size in millimetres, "origin" the scan's own grid, and "truth" the compressed label map on that
 grid. "absent" has the positions of the channels that the case lacks. "dice_only" is set for a case without a mask in a
-data set whose masks have undrawn slices.
+dataset whose masks have undrawn slices.
 """
 
 
@@ -66,7 +66,7 @@ def load_cases(
     With differential privacy, a training item is a patient: it returns any of the patient's cases.
 
     Raises:
-        RefusedError: a data set cannot be used.
+        RefusedError: a dataset cannot be used.
     """
     prepared = PreparedCases(
         plan, cache_folder, segmentation_footprint, partial(_prepare, plan), partial(_wrap, plan), len(folders)

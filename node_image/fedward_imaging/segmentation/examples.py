@@ -41,7 +41,7 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     dice_i: of the whole case, mean over regions; NaN if it has none.
 
     Raises:
-        RefusedError: the data set cannot be used.
+        RefusedError: the dataset cannot be used.
     """
     device, threads = prepare_device()
     dataset = open_dataset(data, Selection.for_job(plan, is_external=plan.only_tests))

@@ -103,7 +103,7 @@ class Samples:
 
 
 class Sampler(torch.utils.data.Dataset[Samples]):
-    """A PyTorch data set that chooses random training crops, and reads the voxels that are needed to make them.
+    """A PyTorch dataset that chooses random training crops, and reads the voxels that are needed to make them.
 
     It is indexed with a list of pairs, each of a case's position in `cases` and the random seed for one crop.
 

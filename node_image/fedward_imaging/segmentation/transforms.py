@@ -1,4 +1,4 @@
-"""PyTorch data sets of random training crops for custom training loops, and the axes along which crops are flipped."""
+"""PyTorch datasets of random training crops for custom training loops, and the axes along which crops are flipped."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read a data set once, and report what it holds and what is wrong with it."""
+"""Read a dataset once, and report what it holds and what is wrong with it."""
 
 from fedward_imaging.survey.site import Survey, survey
 

@@ -1,6 +1,6 @@
 """Compare the sites' 2D images by where they are bright and dark on average.
 
-These brightness patterns do not leave the machine that has the data sets.
+These brightness patterns do not leave the machine that has the datasets.
 """
 
 from __future__ import annotations

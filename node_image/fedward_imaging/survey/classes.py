@@ -58,7 +58,7 @@ def without_rare_findings(folder: Folder, targets: Sequence[str], members: Membe
 
 
 def classes_beside(root: Path, layout: str) -> Folder | None:
-    """Read a data set that has masks a second time, as a classification data set, to find the classes of its cases.
+    """Read a dataset that has masks a second time, as a classification dataset, to find the classes of its cases.
 
     Return None if it has no table of labels and its dataset.json declares no targets.
 
@@ -76,9 +76,9 @@ def classes_beside(root: Path, layout: str) -> Folder | None:
 
 
 def classes_beside_masks(folder: Folder, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
-    """Return the targets to count for a data set that has both masks and classes, and `members` with their classes.
+    """Return the targets to count for a dataset that has both masks and classes, and `members` with their classes.
 
-    `folder` is the data set as read for classification, and `members` has its segmentation cases with their patients.
+    `folder` is the dataset as read for classification, and `members` has its segmentation cases with their patients.
     """
     # The table may join cases that count as different patients for segmentation, and the reverse.
     joined = with_common_patients(
@@ -92,7 +92,7 @@ def classes_beside_masks(folder: Folder, members: Members, min_cases: int) -> tu
 
 
 def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> tuple[TargetStatistics, ...]:
-    """Count the cases in each class of each target, for the statistics of a site's data set.
+    """Count the cases in each class of each target, for the statistics of a site's dataset.
 
     Args:
         targets: the names of the targets to count.

@@ -42,7 +42,7 @@ _Cases = Sequence[MeasuredCase]
 
 
 def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str], cases: _Cases) -> list[Notice]:
-    """Return warnings about implausible intensities, masks, spacings and sizes of a data set's cases.
+    """Return warnings about implausible intensities, masks, spacings and sizes of a dataset's cases.
 
     The cases must be all 2D or all 3D. `targets` are the labels that the model is to learn.
     """

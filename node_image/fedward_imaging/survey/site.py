@@ -65,18 +65,18 @@ _MOST_QUANTILES = 2000
 _Measured: TypeAlias = tuple[Measurement, Pattern | None]
 
 _REMEDIES: dict[str, str] = {
-    Problem.LABEL_MISSING: "Add the label map, or move the case out of the data set.",
+    Problem.LABEL_MISSING: "Add the label map, or move the case out of the dataset.",
     Problem.LABEL_CONVENTION: "Declare every value in dataset.json, or correct the label map.",
     Problem.MODALITY_MISSING: "Add the image, or leave the channel out of data.modalities.",
     Problem.AFFINE_MISMATCH: "Export the images and the label map on one grid.",
     Problem.FOLDER_UNREADABLE: "Check permissions and links; cases in these folders are left out.",
 }
-_OTHER_REMEDY = "Copy or export the case again, or move it out of the data set."
+_OTHER_REMEDY = "Copy or export the case again, or move it out of the dataset."
 
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The result of checking and measuring every case of a data set.
+    """The result of checking and measuring every case of a dataset.
 
     `sides`, `account`, and the names of cases in `notices` and `problems` must not leave the site.
 
@@ -89,11 +89,11 @@ class Survey:
         patients: the number of patients with a usable case.
         small_groups: the codes of the notices and problems that may not leave the site, because too few patients are
             affected, or too few are not.
-        account: how the data set's files and columns were understood.
+        account: how the dataset's files and columns were understood.
         opted_out: the number of patients who are left out because they opted out; None without a list of opt-outs.
         brightness: the mean brightness pattern of the pictures, which stays at the site too.
         set_aside: the number of cases that "setAside" in dataset.json excludes from all jobs.
-        declared_tests: the number of usable cases that the data set holds out for testing.
+        declared_tests: the number of usable cases that the dataset holds out for testing.
         declares_patients: whether the patient of every used case is declared.
         near_copies: the signatures of the scans and their similar pairs, which stay at the site too.
         class_patients: the patients of `statistics` by target and class, including classes that must not be named.
@@ -137,7 +137,7 @@ def survey(
     Memory holds the scans that fit the memory budget, at most one for each thread, and a few kilobytes for each case.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         data: a job's `data` section. Unless it sets `modalities`, all channels are read.
         layout: as `data.format`, which takes precedence unless it is auto.
         seed: the random seed of the split.
@@ -153,7 +153,7 @@ def survey(
         is_external: the site only tests, so all of its cases are measured.
 
     Raises:
-        RefusedError: no cases are found, the declared split cannot be followed, or a modality is not in the data set.
+        RefusedError: no cases are found, the declared split cannot be followed, or a modality is not in the dataset.
     """
     data = Selection.for_check(data, layout=layout).data
     if data.format == "files":
@@ -253,7 +253,7 @@ def _is_repeated(notice: Notice, earlier: Sequence[Notice]) -> bool:
 def _unread_annotations(root: Path) -> tuple[Notice, ...]:
     """Return a warning if a folder without masks holds files of an annotation tool, which must be imported to be used.
 
-    Without masks, the folder would otherwise be taken for a classification data set unnoticed.
+    Without masks, the folder would otherwise be taken for a classification dataset unnoticed.
     """
     message = describe_annotations(walk(root)[0])
     remedy = f"To classify, name a target. To segment, {IMPORT_REMEDY}."
@@ -269,9 +269,9 @@ def _classes_beside(root: Path, layout: str) -> Folder | None:
 
 
 def _with_table_of(folder: Folder, classified: Folder) -> Folder:
-    """Record in a segmentation data set which tables and columns give its classes, for `data check` to show.
+    """Record in a segmentation dataset which tables and columns give its classes, for `data check` to show.
 
-    `classified` is the same data set as read for classification. Patient and split columns that segmentation does not
+    `classified` is the same dataset as read for classification. Patient and split columns that segmentation does not
     follow are marked as being for classification only.
     """
     if folder.tables:
@@ -316,7 +316,7 @@ def _withheld_names(folder: Folder, statistics: Statistics | None) -> tuple[Noti
 
 def _beyond_limits(error: ValidationError, cases: int) -> Notice:
     first = error.errors()[0]
-    message = f"the data set exceeds the limits of a job: {error.title}.{first['loc'][0]}: {first['msg']}"
+    message = f"the dataset exceeds the limits of a job: {error.title}.{first['loc'][0]}: {first['msg']}"
     remedy = "Shorten the names of channels and labels, or declare fewer of them."
     return Notice(NoticeCode.STATISTICS_UNAVAILABLE, cases, message, remedy, ())
 

@@ -43,7 +43,7 @@ def summarise(
     """Return rounded aggregates, none of them over fewer than `min_cases` patients; None if there are fewer.
 
     Args:
-        folder: the data set.
+        folder: the dataset.
         channels: the names of the measured channels.
         cases: the measured cases, which are all 2D or all 3D.
         min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.

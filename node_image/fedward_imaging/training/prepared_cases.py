@@ -1,6 +1,6 @@
 """Prepare the cases of either task while they are checked, within the memory budget, and cache them.
 
-MONAI's data sets would read every case a second time.
+MONAI's datasets would read every case a second time.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int)
 
 
 class PreparedCases(Generic[T]):
-    """Checks a data set's cases and prepares them for training, reusing those that an earlier process has cached.
+    """Checks a dataset's cases and prepares them for training, reusing those that an earlier process has cached.
 
     Args:
         plan: the job.
@@ -116,9 +116,9 @@ class PreparedCases(Generic[T]):
             _log.warning("the cache has no room for %d cases, which slows training; %s", count, self._cache.remedy())
 
     def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
-        """Check the cases of a data set, prepare them for training, and return the result for each.
+        """Check the cases of a dataset, prepare them for training, and return the result for each.
 
-        Once the last of the expected data sets is reached, cached cases that none of them uses are deleted.
+        Once the last of the expected datasets is reached, cached cases that none of them uses are deleted.
 
         Raises:
             RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is prepared.

@@ -112,7 +112,7 @@ def settle(
     Args:
         paths: the folders of a gateway that is paused.
         copies: folders with exports and archives of the site's log.
-        successors: the new name of each data set that has left the policy; None if it is no longer offered.
+        successors: the new name of each dataset that has left the policy; None if it is no longer offered.
         decision: who does this, and why.
         accept_loss: go on although a part of the log, or the key of pseudonyms, is lost.
 
@@ -170,13 +170,13 @@ def _check_names(paths: Paths, successors: Mapping[str, str | None], copies: Seq
     spent = {*paths.ledger().datasets(), *(each.dataset for each in find_uncharged(paths.ledger(), records))}
     for name, successor in successors.items():
         if name in offered:
-            raise ValueError(f"the policy still has the data set {name}; use samePatientsAs, or remove it first")
+            raise ValueError(f"the policy still has the dataset {name}; use samePatientsAs, or remove it first")
         if name not in spent:
             raise ValueError(
-                f"no data set {name} has spent anything; the ledger has {', '.join(sorted(spent)) or 'none'}"
+                f"no dataset {name} has spent anything; the ledger has {', '.join(sorted(spent)) or 'none'}"
             )
         if successor is not None and successor not in offered:
-            raise ValueError(f"the policy has no data set {successor}; it has {', '.join(sorted(offered)) or 'none'}")
+            raise ValueError(f"the policy has no dataset {successor}; it has {', '.join(sorted(offered)) or 'none'}")
 
 
 def _find_continuation(log: Path, copies: Sequence[Path]) -> Path | None:
@@ -242,7 +242,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--by", help="who decides")
     parser.add_argument("--reason", help="why")
     parser.add_argument("--copies", type=int, default=0, help="how many logs follow on standard input")
-    parser.add_argument("--successors", type=json.loads, default={}, help="new names of data sets, or null, as JSON")
+    parser.add_argument("--successors", type=json.loads, default={}, help="new names of datasets, or null, as JSON")
     parser.add_argument("--accept-loss", action="store_true")
     chosen = parser.parse_args(arguments)
     paths = Paths(chosen.state, chosen.audit, chosen.tls, chosen.operator_key)

@@ -29,7 +29,7 @@ RECONNECT_S = 15.0
 
 @dataclass(frozen=True, slots=True)
 class Budgets:
-    """The fields of a job token that say how a data set's privacy loss is counted and limited."""
+    """The fields of a job token that say how a dataset's privacy loss is counted and limited."""
 
     dataset: str
     budget: Budget | None = None
@@ -175,12 +175,12 @@ class Metrics:
         self._failed_calls.labels(call).inc()
 
     def show_budget(self, token: JobToken | Budgets) -> None:
-        """Set the Prometheus gauges for a data set's two ε budgets: one for whole updates, and one for a patient."""
+        """Set the Prometheus gauges for a dataset's two ε budgets: one for whole updates, and one for a patient."""
         for unit, budget in (("update", token.budget), ("patient", token.patient_budget)):
             _show(self._budget, token.dataset, unit, budget.epsilon if budget else None)
 
     def show_spent(self, dataset: str, epsilon: float | None, patient_epsilon: float | None) -> None:
-        """Set the Prometheus gauges for the ε that a data set has spent.
+        """Set the Prometheus gauges for the ε that a dataset has spent.
 
         `epsilon` comes from the gateway's filters and protects whole updates; `patient_epsilon` protects one patient.
         None means that an update was sent without that kind of guarantee, so the loss has no bound.

@@ -51,7 +51,7 @@ def uses_of(state: Path, pseudonym: str, query: NameQuery | None = None) -> dict
     heirs = [each.job for each in records if each.job.uid not in trained and trained.intersection(each.continues)]
     return {
         "uses": [use.model_dump(mode="json", by_alias=True) for use in uses],
-        # These jobs may have used any patient of their data set.
+        # These jobs may have used any patient of their dataset.
         "lost": [asdict(each) for uid, each in LostCohorts(state).read().items() if not store.cohort(uid).members],
         "continued": [f"{job.namespace}/{job.name}" for job in heirs],
         "stripped": digests_of_copies(state / "models"),
@@ -76,9 +76,9 @@ def copies_of(
 ) -> dict[str, Any]:
     """Find, and optionally erase, the stored copies of a patient's data.
 
-    Returns each copy's path and kind of content, the patient's jobs with their data sets, and unreadable folders.
+    Returns each copy's path and kind of content, the patient's jobs with their datasets, and unreadable folders.
 
-    The answer also gives the data set of each job that has a cohort. Any other job may have read the patient.
+    The answer also gives the dataset of each job that has a cohort. Any other job may have read the patient.
 
     Args:
         state: the gateway's folder.
@@ -87,7 +87,7 @@ def copies_of(
         erase: also erase the copies, and record that.
         volumes: uids of the jobs whose trainers' volumes the caller has deleted, for the record.
         by: who has asked for the erasure, for the record.
-        datasets: the data sets to search; all if empty.
+        datasets: the datasets to search; all if empty.
         other_jobs: the jobs of `volumes` of which the gateway may have neither a cohort nor a model.
         query: all spellings of the name, which are then searched in place of `pseudonym`.
     """
@@ -129,7 +129,7 @@ def _other_job(text: str) -> StoredJob:
 
 
 def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[str]) -> dict[str, float | None]:
-    """Return the ε that a data set has spent: "updates" for the gateway's noise, and "patients" for a single patient.
+    """Return the ε that a dataset has spent: "updates" for the gateway's noise, and "patients" for a single patient.
 
     "updates" is None once an update has left without a guarantee from the gateway's noise. "patients" is infinite once
     an update has left without a guarantee for single patients.
@@ -141,7 +141,7 @@ def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[st
 
 
 def losses_of(state: Path, dataset: str, same_patients: Sequence[str]) -> dict[str, Any]:
-    """Return what each job has "spent" and "reserved" of the budget for a data set's patients, by the job's uid."""
+    """Return what each job has "spent" and "reserved" of the budget for a dataset's patients, by the job's uid."""
     ledger = Ledger(state / "ledger.db")
     return {
         "spent": {job: asdict(loss) for job, loss in ledger.job_losses(dataset, same_patients).items()},
@@ -161,18 +161,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
     copies.add_argument("--erase", action="store_true")
     copies.add_argument("--volume", action="append", default=[], help="uid of a job whose volume was deleted")
     copies.add_argument("--job", action="append", default=[], type=_other_job, help="its DATASET/NAMESPACE/NAME/UID")
-    copies.add_argument("--dataset", action="append", default=[], help="search only this data set")
+    copies.add_argument("--dataset", action="append", default=[], help="search only this dataset")
     copies.add_argument("--by", default="", help="who asks for the erasure")
-    erased = questions.add_parser("erased-record", help="log that a data set's record of checked cases was deleted")
+    erased = questions.add_parser("erased-record", help="log that a dataset's record of checked cases was deleted")
     erased.add_argument("dataset")
     erased.add_argument("--by", required=True, help="who has deleted it")
-    spent = questions.add_parser("spent", help="the ε that a data set has spent")
+    spent = questions.add_parser("spent", help="the ε that a dataset has spent")
     spent.add_argument("dataset")
-    spent.add_argument("same_patients", nargs="*", help="the data sets that share its budgets")
+    spent.add_argument("same_patients", nargs="*", help="the datasets that share its budgets")
     spent.add_argument("--delta", type=float, default=DEFAULT_DELTA)
     losses = questions.add_parser("losses", help="what each job has spent and reserved of the patients' budget")
     losses.add_argument("dataset")
-    losses.add_argument("same_patients", nargs="*", help="the data sets that share its budgets")
+    losses.add_argument("same_patients", nargs="*", help="the datasets that share its budgets")
     chosen = parser.parse_args(arguments)
     if chosen.question == "patient":
         json.dump(uses_of(chosen.state, chosen.pseudonym, _read_query()), sys.stdout)

@@ -79,7 +79,7 @@ class Assignment:
         state: folder for what is resumed after a crash.
         gateway: host:port.
         gateway_ca: the PEM file of the CA certificates that verify the gateway.
-        data: the data set's folder; without it, no cohort is kept.
+        data: the dataset's folder; without it, no cohort is kept.
         absence_s: how long an external site prepares its cases before it connects to report that it is at work. It is
             half of the shortest deadline that progress extends.
     """
@@ -215,7 +215,7 @@ class Agent:
             await _cancel(connection)
 
     async def _read_data(self) -> Cases:
-        """Start the training program, wait until it has read the data set, and return the cases that it reports.
+        """Start the training program, wait until it has read the dataset, and return the cases that it reports.
 
         If the job keeps a cohort, that is then sent to the gateway.
         """

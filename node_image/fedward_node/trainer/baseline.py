@@ -28,7 +28,7 @@ def compare_with_baselines(plan: Plan, model: Path, data: Mapping[str, Path], ou
         out: the file to write.
 
     Raises:
-        RefusedError: a data set cannot be used.
+        RefusedError: a dataset cannot be used.
     """
     plan = plan_without_federation(plan)
     # Every site takes so many steps in a round, so pooled training takes the sum.

@@ -24,7 +24,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
 _SHARE_OF_SEARCHING = 0.02
-"""The share of time spent searching the whole data set for opt-out lists.
+"""The share of time spent searching the whole dataset for opt-out lists.
 
 A large tree takes seconds, so only the top folder and the known lists are read before every task.
 """
@@ -39,7 +39,7 @@ class CohortKeeper:
     folder.
 
     Args:
-        data: the data set's folder.
+        data: the dataset's folder.
         state: the trainer's state folder.
         job_token: the job token's file. The site's key for pseudonyms is in the same folder.
     """
@@ -114,7 +114,7 @@ class CohortKeeper:
         await asyncio.to_thread(self._erase, cohort, {member.patient for member in cohort.members})
 
     async def abandon(self, token: bytes) -> None:
-        """Erase the data of patients who opted out, after the training program has found the data set unusable.
+        """Erase the data of patients who opted out, after the training program has found the dataset unusable.
 
         This happens, for example, when a site's last patient withdraws.
         """
@@ -137,7 +137,7 @@ class CohortKeeper:
         before, self._opt_outs = self._opt_outs, await asyncio.to_thread(self._read_opt_outs)
         follows_opt_outs = bool(self._reported) or self._plan.model.bundle is not None
         if self._opt_outs.lines and not follows_opt_outs:
-            _log.warning("the data set lists opt-outs, but this program uses neither federation.cases() nor split()")
+            _log.warning("the dataset lists opt-outs, but this program uses neither federation.cases() nor split()")
         return follows_opt_outs and self._opt_outs.lines != before.lines
 
     def _erase_departed(self, cohort: Cohort) -> None:

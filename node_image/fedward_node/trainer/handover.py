@@ -32,7 +32,7 @@ class Handover:
     Args:
         state: the trainer's state folder; the program's own is `program` in it.
         backoff: the pauses between tries.
-        data: the data set's folder, if its "resampleTo" is to be stored with the model.
+        data: the dataset's folder, if its "resampleTo" is to be stored with the model.
     """
 
     def __init__(self, gateway: GatewayClient, state: Path, backoff: Backoff, data: Path | None = None) -> None:
@@ -94,12 +94,12 @@ class Handover:
 
 
 def _grid_channel(data: Path) -> str:
-    from fedward_imaging.datasets.description import find_description  # most jobs need no reader of data sets here
+    from fedward_imaging.datasets.description import find_description  # most jobs need no reader of datasets here
     from fedward_imaging.datasets.files import walk
 
     try:
         return find_description(data, walk(data)[0]).grid_channel
-    except RefusedError:  # the data set has changed since the training read it
+    except RefusedError:  # the dataset has changed since the training read it
         return ""
 
 

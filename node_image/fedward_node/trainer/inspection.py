@@ -1,4 +1,4 @@
-"""Inspect a data set for the site's operator."""
+"""Inspect a dataset for the site's operator."""
 
 from __future__ import annotations
 
@@ -53,12 +53,12 @@ class InspectionWatcher:
         self._still_s = self._still_s + 1 if now == self._last else 0
         self._last = now
         if self._still_s == _LONGEST_STANDSTILL_S:
-            self._write("the inspection has made no progress for four hours; check the data set's storage")
+            self._write("the inspection has made no progress for four hours; check the dataset's storage")
             self._end()
 
 
 def end_as_unreadable(out: Path, code: int) -> None:
-    """Report to `out` that the data set cannot be read, and end this process at once with an exit code."""
+    """Report to `out` that the dataset cannot be read, and end this process at once with an exit code."""
     try:
         out.write_text(Inspection(obstacle=Obstacle.DATASET_UNREADABLE).write())
     finally:
@@ -66,7 +66,7 @@ def end_as_unreadable(out: Path, code: int) -> None:
 
 
 def write_report(data: Path, layout: str, out: Path) -> Inspection:
-    """Inspect the data set in the folder `data`, and write the report for the site's operator to `out`.
+    """Inspect the dataset in the folder `data`, and write the report for the site's operator to `out`.
 
     Environment variables, which the operator sets, decide whether the report also covers opt-outs and statistics. If
     the report is too long for one container's termination message, the rest is written to numbered files in a folder
@@ -117,7 +117,7 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
 
 
 def _check_opt_outs(data: Path, layout: str) -> OptOutCheck:
-    """Count the lines of a data set's opt-out lists, the patients whom they exclude, and the unclear lines.
+    """Count the lines of a dataset's opt-out lists, the patients whom they exclude, and the unclear lines.
 
     With the layout "files", only the training program knows the cases, so only the lines are counted.
     """

@@ -144,7 +144,7 @@ class ProgramProcess:
     Args:
         plan: the job.
         site: the site's name.
-        folders: the data sets' folders.
+        folders: the datasets' folders.
         state: a folder for the program's own state.
         processes: overrides the number that the plan asks for.
         has_fresh_pods: whether the operator replaces this pod on request.

@@ -15,7 +15,7 @@ Warnings = Annotated[dict[CamelCase, Count], Field(max_length=64)]
 
 
 class PublishedDataset(Resource):
-    """A data set with `share: statistics`, as the site's heartbeat carries it."""
+    """A dataset with `share: statistics`, as the site's heartbeat carries it."""
 
     model_config = ConfigDict(extra="ignore")  # the site may have a newer version
 
@@ -45,9 +45,9 @@ class FederatedSiteStatus(deprecated.SiteStatusFields):
     last_seen: Timestamp | None = Field(None, description="Last heartbeat of a site that is not connected")
     version: str = Field("", max_length=64, pattern="^[ -~]*$", description="Version of the site's operator")
     gpus: int = Field(0, ge=0, le=1024, description="GPUs that the site allocates to one trainer")
-    datasets: tuple[Name, ...] = Field((), max_length=64, description="Data sets that jobs can use")
+    datasets: tuple[Name, ...] = Field((), max_length=64, description="Datasets that jobs can use")
     cases: dict[Annotated[str, Field(max_length=63)], Count] | None = Field(
-        None, max_length=64, description="Cases per data set, if the hospital publishes them"
+        None, max_length=64, description="Cases per dataset, if the hospital publishes them"
     )
     certificate_expires: Timestamp | None = Field(
         None, description="Expiry of the site's certificate, which is renewed before"

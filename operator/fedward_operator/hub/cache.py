@@ -99,7 +99,7 @@ class Heartbeat:
         renewed_at: when the site last renewed the Lease, by the hub's clock.
         offer: the status that the site publishes about itself in an annotation of the Lease; empty if it is invalid.
         announced_ca: the fingerprint of the CA that the hub has written into the Lease for the site.
-        statistics: the annotation with the site's data set statistics; it is parsed only when a plan is made.
+        statistics: the annotation with the site's dataset statistics; it is parsed only when a plan is made.
     """
 
     renewed_at: datetime

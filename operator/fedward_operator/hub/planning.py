@@ -107,7 +107,7 @@ def configured(
 
     Args:
         job: the job as the user wrote it: every field that is set wins, also one that equals its default.
-        statistics: the statistics of the job's data set, by site.
+        statistics: the statistics of the job's dataset, by site.
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
         versions: the Fedward versions of the job's sites, external ones included; "" where none was reported.
         obstacles: further reasons why a capability is unavailable, besides the versions and the job's image.
@@ -116,7 +116,7 @@ def configured(
         earlier: the model of `model.initial`, if it is known.
 
     Raises:
-        UnresolvableError: the data sets do not fit each other, or the fields that are set.
+        UnresolvableError: the datasets do not fit each other, or the fields that are set.
     """
     check_external_sites(job.spec, earlier.training_sites if earlier else ())
     of_all_sites = statistics

@@ -1,4 +1,4 @@
-"""Read what the sites of a job share about its data set."""
+"""Read what the sites of a job share about its dataset."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _UNREADABLE = "this hub cannot read the statistics, so upgrade it"
 
 @dataclass(frozen=True, slots=True)
 class SharedData:
-    """What the sites have shared about one data set: `statistics`, `warnings` and `min_cases`, each by site.
+    """What the sites have shared about one dataset: `statistics`, `warnings` and `min_cases`, each by site.
 
     For a site whose statistics are missing, `remedies` says how to get them.
     """
@@ -105,7 +105,7 @@ class SharedData:
 
 
 def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> SharedData:
-    """Collect the statistics and warnings about a data set from each site's last heartbeat to the hub."""
+    """Collect the statistics and warnings about a dataset from each site's last heartbeat to the hub."""
     shared = SharedData()
     for site, heartbeat in heartbeats.items():
         found = _published(dataset, heartbeat)
@@ -121,7 +121,7 @@ def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> Sha
 
 
 def _published(dataset: str, heartbeat: Heartbeat | None) -> PublishedDataset | str:
-    """Return the statistics that a site publishes for a data set or, if there are none, a text on how to get them."""
+    """Return the statistics that a site publishes for a dataset or, if there are none, a text on how to get them."""
     opt_in = f'set share: statistics for the dataset "{dataset}" in the SitePolicy'
     if heartbeat is None:
         return f"connect the site, and {opt_in}"

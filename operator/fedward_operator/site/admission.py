@@ -87,7 +87,7 @@ def admit(
 ) -> Admission:
     """Apply the policy to a job. Rejected takes precedence over pending, pending over admitted.
 
-    The installed image is always allowed. `is_new` is as in `violates_privacy`. `undeclared` names the data sets whose
+    The installed image is always allowed. `is_new` is as in `violates_privacy`. `undeclared` names the datasets whose
     last inspection found no declaration of their patients.
     """
     if policy is None:
@@ -189,7 +189,7 @@ def _may_claim_patients(job: SiteJobSpec, policy: SitePolicySpec) -> bool:
     """Return whether a job would spend a `patientBudget`, and could itself claim that the patients are declared.
 
     The gateway relies on the trainer's report, which a job's pattern or code can change. Only the hospital may declare
-    its patients, so its inspection of the data set decides for such a job. The job's plan must be readable.
+    its patients, so its inspection of the dataset decides for such a job. The job's plan must be readable.
     """
     if policy.privacy.patient_budget is None:
         return False

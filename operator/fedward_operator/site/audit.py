@@ -103,7 +103,7 @@ class Backlog:
 class AuditTrail:
     """A queue of the site operator's audit events, which keeps each until the gateway has written it to the audit log.
 
-    A decision about a job, such as an approval, takes effect at once, even while the gateway is down. A data set's
+    A decision about a job, such as an approval, takes effect at once, even while the gateway is down. A dataset's
     statistics are sent to the hub only after they are in the audit log.
 
     Args:
@@ -216,10 +216,10 @@ class AuditTrail:
     def released(
         self, shared: Mapping[str, SharedDataset], renewals: Mapping[str, str] | None = None
     ) -> dict[str, SharedDataset]:
-        """Return the data sets' statistics in the form in which the hub may receive them now.
+        """Return the datasets' statistics in the form in which the hub may receive them now.
 
-        A data set's statistics are returned only once they are in the audit log. Until then they are queued for the
-        log, and only the data set's name is returned. The hub receives the same statistics with every heartbeat, so
+        A dataset's statistics are returned only once they are in the audit log. Until then they are queued for the
+        log, and only the dataset's name is returned. The hub receives the same statistics with every heartbeat, so
         they are logged when they change, and once a day. `renewals` has the codes with which the hospital has renewed
         statistics early.
         """

@@ -13,9 +13,9 @@ def job_token(policy: SitePolicySpec, plan: Plan, dataset: str, **identity: Any)
     """Return a job token with every limit that the policy sets for a job.
 
     Args:
-        policy: the result of `for_dataset`, which has the data set's own privacy settings.
+        policy: the result of `for_dataset`, which has the dataset's own privacy settings.
         plan: the job's plan.
-        dataset: the name of the job's data set in the policy.
+        dataset: the name of the job's dataset in the policy.
         identity: the token's other fields, which say whom it admits to which job, and for how long.
     """
     privacy = policy.privacy

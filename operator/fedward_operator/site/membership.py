@@ -392,7 +392,7 @@ class Membership:
     ) -> None:
         """Send heartbeats for ever, by renewing the site's Lease at the hub.
 
-        Each carries the site's version, GPUs and data sets from `offer`, and the data sets' statistics from
+        Each carries the site's version, GPUs and datasets from `offer`, and the datasets' statistics from
         `statistics`.
         """
         while True:

@@ -413,7 +413,7 @@ def inspection_job(
 
 
 def _inspection_containers(dataset: Dataset, min_cases: int, settings: SiteSettings) -> list[Manifest]:
-    """Return the containers of the pod that inspects a data set, and reports through their termination messages.
+    """Return the containers of the pod that inspects a dataset, and reports through their termination messages.
 
     A report with statistics is too long for one message, so further containers each carry a part. They are not init
     containers: a pod is not ready while one of those runs, and Kueue evicts a pod that is not ready for long.

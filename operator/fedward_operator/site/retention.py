@@ -18,7 +18,7 @@ from fedward_protocol.datasets.erasure import Cause
 
 _ENDINGS = {reasons.DECLINED: Cause.DECLINE, reasons.TERMS_ENDED: Cause.LAST_DAY}
 _AFTER_REMOVAL = timedelta(days=1)
-"""The time to correct a mistyped name of a data set, before its jobs lose their local layers for ever."""
+"""The time to correct a mistyped name of a dataset, before its jobs lose their local layers for ever."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,12 +30,12 @@ class Expiry:
 
 
 def kept_until(job: SiteJobView, policy: SitePolicySpec | None, now: datetime) -> datetime | None:
-    """Return the end of the data set's terms to record for a job. Removing the data set from the policy sets one."""
+    """Return the end of the dataset's terms to record for a job. Removing the dataset from the policy sets one."""
     until = offered_until(job, policy)
     if policy is None or policy.dataset(job.spec["dataset"]) is not None:
         return until
     admitted = conditions.find(job.status.get("conditions") or (), "Admitted")
-    # Only when it happens: an upgrade deletes nothing of the data sets that were removed before it.
+    # Only when it happens: an upgrade deletes nothing of the datasets that were removed before it.
     if admitted is None or admitted.get("reason") == reasons.DATASET_NOT_OFFERED:
         return until
     return min(until, now + _AFTER_REMOVAL) if until else now + _AFTER_REMOVAL

@@ -1,4 +1,4 @@
-"""Decide what a site tells the hub about its data sets, within the limits of its policy.
+"""Decide what a site tells the hub about its datasets, within the limits of its policy.
 
 The SitePolicy's status and the heartbeat both use `shared_of`, so they show the same.
 """
@@ -147,7 +147,7 @@ def _shareable_warnings(result: InspectedDataset, cases: int, min_cases: int) ->
 
 
 def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:
-    """Return the part of a data set's inspection result that the policy lets the hub see; None if it is not shared.
+    """Return the part of a dataset's inspection result that the policy lets the hub see; None if it is not shared.
 
     Depending on `share` and `minCases`, that is the name, also the number of cases, or also statistics and warnings.
     The inspection must have run under the current policy.
@@ -173,13 +173,13 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
 def within_terms(
     policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset], now: datetime
 ) -> dict[str, SharedDataset]:
-    """Return `shared` with only the name left of each data set whose last day of use in the policy has passed."""
+    """Return `shared` with only the name left of each dataset whose last day of use in the policy has passed."""
     ended = {dataset.name for dataset in policy.datasets if dataset.has_ended(now)} if policy else set()
     return {name: SharedDataset(name=name) if name in ended else each for name, each in shared.items()}
 
 
 def published(policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset]) -> str:
-    """Return the statistics and warnings of the data sets with `share: statistics`, as JSON for the heartbeat."""
+    """Return the statistics and warnings of the datasets with `share: statistics`, as JSON for the heartbeat."""
     if policy is None:
         return "{}"
     document = {}

@@ -1,4 +1,4 @@
-"""Check a job against its data set's end date and allowed namespaces, and against a refusal by hospital staff.
+"""Check a job against its dataset's end date and allowed namespaces, and against a refusal by hospital staff.
 
 This module also describes the rules in force, and finds the settings of a policy that put patients' privacy at risk.
 """
@@ -21,7 +21,7 @@ Objection = tuple[str, str]
 
 
 def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Iterator[Objection]:
-    """Yield an objection if the job's data set is past its end date, and one if its namespace may not use it.
+    """Yield an objection if the job's dataset is past its end date, and one if its namespace may not use it.
 
     The messages are shown to the researcher.
     """
@@ -38,9 +38,9 @@ def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Ite
 
 
 def offered_until(job: SiteJobView, policy: SitePolicySpec | None) -> datetime | None:
-    """Return until when the policy allows jobs to use this job's data set; None if there is no end date.
+    """Return until when the policy allows jobs to use this job's dataset; None if there is no end date.
 
-    If the data set has been removed from the policy, the date recorded in the SiteJob's status is returned.
+    If the dataset has been removed from the policy, the date recorded in the SiteJob's status is returned.
     """
     dataset = policy.dataset(job.spec["dataset"]) if policy else None
     return dataset.ends if dataset else read_time(job.status.get("offeredUntil"))
@@ -76,7 +76,7 @@ def enforced_policy(stored: Manifest) -> SitePolicySpec:
 
 
 def describe_rules(policy: SitePolicySpec, dataset: str) -> str:
-    """Return the approval and the privacy rules in force for a data set, in one line and with the policy's names."""
+    """Return the approval and the privacy rules in force for a dataset, in one line and with the policy's names."""
     in_force = policy.for_dataset(dataset)
     privacy = in_force.privacy
     changed = set(privacy.model_dump(exclude_defaults=True))

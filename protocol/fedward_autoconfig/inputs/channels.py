@@ -72,7 +72,7 @@ def choose_modalities(draft: Draft, pool: CombinedStatistics, *, may_lack: bool 
     """Choose `data.modalities`, and return them in one spelling. With `may_lack`, a site needs only some of them."""
     found = _channels_by_site(pool)
     declared = list(dict.fromkeys(channel for channels in found.values() for channel in channels))
-    reason = "the channels of the sites' data sets"
+    reason = "the channels of the sites' datasets"
     others = [site for name, site in pool.sites.items() if list(found[name]) != RGB]
     grey = [name for name in declared if name not in RGB]
     if len(grey) == 1 and len(others) < len(found) and all(has_channels(site, RGB) for site in others):

@@ -98,7 +98,7 @@ class LargeStudy:
 
 
 def short_training_warning(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
-    """Yield a warning if the training is too short to do a large data set justice."""
+    """Yield a warning if the training is too short to do a large dataset justice."""
     labels = len(plan.data.region_names)
     is_meant_to_be_short = not plan.rounds.count or plan.model.initial or plan.training.differential_privacy
     if is_meant_to_be_short or plan.model.is_probe or not sites or _relative_size(sites, labels) <= 1:

@@ -99,7 +99,7 @@ def unscored_warning(plan: Plan) -> Iterator[str]:
     """Yield a warning if a job holds out no patient on whom its model could be scored."""
     if not (plan.data.validation_fraction or plan.test_sites):
         yield Advice(
-            "all patients train, except those whom a data set holds out, so the job may end without any score that "
+            "all patients train, except those whom a dataset holds out, so the job may end without any score that "
             "shows whether the model is of use",
             "that takes test patients: set data.testFraction (--test-fraction) or evaluation.externalSites",
         )

@@ -68,7 +68,7 @@ def choose_regions(draft: Draft, pool: CombinedStatistics, *, nests_tumours: boo
 
 
 def is_like_brats(site: Statistics) -> bool:
-    """Return whether a data set has BraTS's layout, or has drawn just its three labels, as the Decathlon's Task01."""
+    """Return whether a dataset has BraTS's layout, or has drawn just its three labels, as the Decathlon's Task01."""
     labels = [label for label in site.labels if label.name != "ignore"]
     names = sorted(label_name(label.name) for label in labels)
     return site.format.startswith("brats") or (names == _BRATS_PARTS and all(label.drawn for label in labels))
@@ -139,7 +139,7 @@ def brats_regions(sites: Sequence[Statistics]) -> Regions:
 
 
 def declares_labels(site: Statistics, regions: Regions) -> bool:
-    """Return whether a site's data set declares every label that any of `regions` consists of."""
+    """Return whether a site's dataset declares every label that any of `regions` consists of."""
     return all(_find([name], site) for names in regions.values() for name in names)
 
 

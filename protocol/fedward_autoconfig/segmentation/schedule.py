@@ -72,7 +72,7 @@ class _Schedule:
     Attributes:
         learning_rate: The learning rate of Adam and AdamW.
         decay: The name of the learning rate's schedule.
-        passes: The most passes over the data, counted in crops. This shortens the training on small data sets.
+        passes: The most passes over the data, counted in crops. This shortens the training on small datasets.
         rounds: The intended number of rounds. A job gets fewer if a round would be shorter than `round_steps`.
         round_steps: Fewest steps of the largest site in a round.
         work_per_second: The speed of a slow machine, in the unit of `Topology.work`. It sets a round's deadline.

@@ -1,1 +1,1 @@
-"""What sites and the hub agree on about data sets: spellings, the split, statistics and warnings."""
+"""What sites and the hub agree on about datasets: spellings, the split, statistics and warnings."""

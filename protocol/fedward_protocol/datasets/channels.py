@@ -1,4 +1,4 @@
-"""The spelling by which channels of different data sets are matched, and which of them are CT."""
+"""The spelling by which channels of different datasets are matched, and which of them are CT."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def is_ct(channel: str) -> bool:
 
 
 def may_be_missing(absent: Collection[str], own: Collection[str], wanted: Collection[str]) -> bool:
-    """Return whether a data set simply lacks the `absent` channels, rather than having them under other names.
+    """Return whether a dataset simply lacks the `absent` channels, rather than having them under other names.
 
     That is so if its `own` channels are a proper subset of the `wanted` ones. The result is False if an absent channel
     is a colour or has a generic name such as "image" or "channel_1", which does not identify a sequence.

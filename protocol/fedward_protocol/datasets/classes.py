@@ -1,4 +1,4 @@
-"""The spelling by which the targets and classes of different data sets are matched."""
+"""The spelling by which the targets and classes of different datasets are matched."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PRESENT = "1"
 """The class of a case that has a finding, if a table's cell lists several findings. Other cases have the class "0"."""
 
 Wanted = Mapping[str, Sequence[str]]
-"""The classes of each target of a job. Without classes, a target has those that the data set has."""
+"""The classes of each target of a job. Without classes, a target has those that the dataset has."""
 
 _NUMBER = re.compile(r"(-?)0*(\d+)(?:[.,](\d*?)0*)?")
 _EXPONENT = re.compile(r"-?\d(\.\d+)?e[-+]\d\d", re.IGNORECASE)

@@ -78,7 +78,7 @@ class Changes:
         changed_scans: members with other images than at the start.
         changed_labels: members with other labels than at the start.
         unknown_opt_outs: lines of the opt-outs that do not name exactly one patient.
-        other_split: members that the data set's own split holds out, and that the job has in another split.
+        other_split: members that the dataset's own split holds out, and that the job has in another split.
     """
 
     waiting: Count = 0
@@ -146,7 +146,7 @@ class Cohort:
     def as_earlier(self, *, is_same_dataset: bool) -> tuple[Member, ...]:
         """Return the members for a job that continues this one.
 
-        In another data set the same name is another patient, but the same scan is not.
+        In another dataset the same name is another patient, but the same scan is not.
         """
         members = self.without_other_names().members
         return members if is_same_dataset else tuple(replace(each, case="", patient="") for each in members)
@@ -183,7 +183,7 @@ class Cohort:
             yield Advice(f"{count} lines of the opt-outs do not name exactly one patient", "correct them")
         if count := self.changes.other_split:
             yield Advice(
-                f"{count} cases that the data set's split holds out stay in another split, and may be trained on",
+                f"{count} cases that the dataset's split holds out stay in another split, and may be trained on",
                 "start a new job with a new model to get scores for the declared split",
             )
 
@@ -192,7 +192,7 @@ _COHORT = TypeAdapter(Cohort)
 
 
 class CohortRecord(Frozen):
-    """What a gateway stores beside a job's cohort: the job, its data set, and when the cohort was fixed.
+    """What a gateway stores beside a job's cohort: the job, its dataset, and when the cohort was fixed.
 
     Attributes:
         continues: the uids of the earlier jobs that trained the model from which this job started, directly or through

@@ -1,6 +1,6 @@
 """Turn names into the pseudonyms under which a cohort stores a case, and under which it is searched.
 
-A cohort outlives its data set's files, and the gateway cannot read those anyway. So `PatientIndex.fitting`, which
+A cohort outlives its dataset's files, and the gateway cannot read those anyway. So `PatientIndex.fitting`, which
 decides whom an opt-out means, is asked when the cohort is fixed, and each member keeps the names that mean its patient.
 
 These pseudonyms stay after an erasure, so they must not show a diagnosis to somebody who has the key. A path therefore
@@ -75,7 +75,7 @@ class OtherNames:
 
 
 def other_names(key: bytes, cases: Sequence[Named], *, is_pool: bool = False) -> list[OtherNames]:
-    """Return the names to store for each of a data set's cases, whose `files` must be only their scans."""
+    """Return the names to store for each of a dataset's cases, whose `files` must be only their scans."""
     if not is_pool:
         return list(_names_at(key, "", cases))
     sites = [unpooled_name(case.names[0])[0] for case in cases]

@@ -1,4 +1,4 @@
-"""Find the person whom a name means in the cohorts of one data set.
+"""Find the person whom a name means in the cohorts of one dataset.
 
 Audits, erasures, and the opt-outs of patients whose files are gone all ask `CohortIndex.find`.
 """
@@ -18,7 +18,7 @@ _Entry = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """The pseudonyms that one person has in the cohorts of a data set. There are none if the name is unknown.
+    """The pseudonyms that one person has in the cohorts of a dataset. There are none if the name is unknown.
 
     Attributes:
         patients: their names in the jobs that knew the patients.
@@ -54,7 +54,7 @@ class Person:
 
 
 class CohortIndex:
-    """An index of the members of one data set's cohorts, by the pseudonyms of all their names."""
+    """An index of the members of one dataset's cohorts, by the pseudonyms of all their names."""
 
     def __init__(self, cohorts: Iterable[Sequence[Member]]) -> None:
         self._by_patient: dict[str, set[_Entry]] = defaultdict(set)

@@ -1,4 +1,4 @@
-"""Find differences between the data sets of sites that harm a common model."""
+"""Find differences between the datasets of sites that harm a common model."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _Labels = list[dict[str, LabelStatistics]]
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A way in which the data sets of several sites differ that can harm a common model; see `DataWarning`."""
+    """A way in which the datasets of several sites differ that can harm a common model; see `DataWarning`."""
 
     code: NoticeCode
     sites: tuple[str, ...]

@@ -1,6 +1,6 @@
-"""Detect a consent column in a data set's tables in which some patient's consent is missing or refused.
+"""Detect a consent column in a dataset's tables in which some patient's consent is missing or refused.
 
-Such a column keeps the site from using the data set. It is never used to select patients, because the meaning of an
+Such a column keeps the site from using the dataset. It is never used to select patients, because the meaning of an
 empty cell or a "2" differs between hospitals.
 """
 

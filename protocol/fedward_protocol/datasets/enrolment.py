@@ -1,4 +1,4 @@
-"""Apply a job's cohort and a data set's opt-outs to the cases that a training program finds.
+"""Apply a job's cohort and a dataset's opt-outs to the cases that a training program finds.
 
 The trainer agent and its program exchange the cohort through a `CohortFolder`. Without one, as when a program runs
 alone, only the opt-outs apply.
@@ -29,10 +29,10 @@ _log = logging.getLogger(__name__)
 
 
 class CohortFolder:
-    """The folder through which the trainer process and its training program exchange the cohort of one data set.
+    """The folder through which the trainer process and its training program exchange the cohort of one dataset.
 
     Attributes:
-        data: the file that holds the path of the data set's folder.
+        data: the file that holds the path of the dataset's folder.
         key: the file that holds the key of the pseudonyms.
         fixed: the file with the cohort that the gateway has stored. The trainer process writes it.
         found: the file in which the training program reports the cohort after reading the data.
@@ -55,7 +55,7 @@ class CohortFolder:
 
     @classmethod
     def of_dataset(cls, root: Path) -> CohortFolder | None:
-        """Return the cohort folder that FEDWARD_COHORTS names for a data set, if any."""
+        """Return the cohort folder that FEDWARD_COHORTS names for a dataset, if any."""
         folders = (cls(Path(path)) for path in os.environ.get(VARIABLE, "").split(os.pathsep) if path)
         wanted = os.fsencode(root.resolve())
         return next((each for each in folders if each.data.exists() and each.data.read_bytes() == wanted), None)
@@ -66,7 +66,7 @@ class CohortFolder:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A case that the data set has now, which may or may not be a member of the job's cohort.
+    """A case that the dataset has now, which may or may not be a member of the job's cohort.
 
     Attributes:
         part: the split that a new cohort would give the case.
@@ -77,7 +77,7 @@ class Candidate:
         files: the case's files, whose names an opt-out can use too.
         former_name: the case's name in the cohort of a program that ran with a release up to 0.5.
         is_listed_for_test: the hospital has listed the patient for the test.
-        is_held_out: the data set's own split keeps the case from training.
+        is_held_out: the dataset's own split keeps the case from training.
         table_patient: the patient's name in a table, which an opt-out can use in place of `patient`.
         scans: those of the `files` that are no masks. The cohort can be searched for their names.
         declared_patient: the patient's name before they were joined with another, which an opt-out can use too.
@@ -116,10 +116,10 @@ class EarlierCases:
 
 
 class Enrolment:
-    """Decides which of a data set's cases a job uses, and whether for training, validation or test.
+    """Decides which of a dataset's cases a job uses, and whether for training, validation or test.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         has_test: the job reserves test patients.
         is_external: the site only tests.
         matches: the patients whom the opt-outs mean, if the caller has matched them, as for the sites of a pool.
@@ -226,7 +226,7 @@ class Enrolment:
     def _report_departures(self, cohort: Cohort) -> None:
         """Write the cohort for the trainer process at once if further patients have left it by opting out.
 
-        Otherwise it would be written only by `place`, which is never reached if the data set is refused for having too
+        Otherwise it would be written only by `place`, which is never reached if the dataset is refused for having too
         few patients.
         """
         if self._folder is not None and cohort.departed():
@@ -375,7 +375,7 @@ class Enrolment:
         def part_of(case: Candidate, member: Member | None) -> Part:
             if member is None or member.has_left or case.patient in excluded or not case.is_usable:
                 return "unused"
-            # Since the start, the data set may have joined two patients, or given one's scans the name of another.
+            # Since the start, the dataset may have joined two patients, or given one's scans the name of another.
             is_joined = member.part != "training" and case.patient in trained_patients
             image = self._pseudonym(case.image)
             is_swapped = image != member.image and owners.get(image, member.patient) != member.patient
@@ -432,7 +432,7 @@ def listed_patients(root: Path, key: bytes, members: Sequence[Member], lines: Se
 
 
 def _has_only_tested(earlier: Sequence[Member]) -> bool:
-    """Return whether the earlier jobs have used this data set, or else this site, for nothing but an external test."""
+    """Return whether the earlier jobs have used this dataset, or else this site, for nothing but an external test."""
     of_dataset = [each for each in earlier if each.case] or earlier
     return all(each.part in ("test", "unused") for each in of_dataset)
 

@@ -35,7 +35,7 @@ class Cause(StrEnum):
 
 
 def erased_record(dataset: str, cause: Cause) -> dict[str, JsonValue]:
-    """Return the facts of the audit event "erased" for a data set's record of checked cases, which no job owns."""
+    """Return the facts of the audit event "erased" for a dataset's record of checked cases, which no job owns."""
     return {"dataset": dataset, "cause": cause, "checked_cases": True}
 
 

@@ -66,7 +66,7 @@ class Obstacle(StrEnum):
 
 
 class Inspection(BaseModel):
-    """The numbers of cases that the inspection of a data set has found.
+    """The numbers of cases that the inspection of a dataset has found.
 
     Attributes:
         cases: found in the folder; with `format: files`, the number of files.
@@ -106,7 +106,7 @@ class Inspection(BaseModel):
 
 
 class OptOutCheck(BaseModel):
-    """Counts of how the lines of the opt-out lists match a data set's patients. They stay at the hospital."""
+    """Counts of how the lines of the opt-out lists match a dataset's patients. They stay at the hospital."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
@@ -119,7 +119,7 @@ class OptOutCheck(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The counts, warnings and statistics from the inspection of a data set.
+    """The counts, warnings and statistics from the inspection of a dataset.
 
     Each is serialised on a line of its own, so that a truncated report still has the counts.
 
@@ -127,9 +127,9 @@ class Report:
         patients: the number of patients with usable cases.
         small_groups: the codes of the warnings and problems that affect fewer patients than the policy's `minCases`, or
             that leave fewer than that unaffected.
-        opt_outs: how many lines of the opt-out lists match the data set's patients; None from a trainer image before
+        opt_outs: how many lines of the opt-out lists match the dataset's patients; None from a trainer image before
             0.4.
-        declares_patients: whether the data set declares each case's patient; None from a trainer image before 0.7.
+        declares_patients: whether the dataset declares each case's patient; None from a trainer image before 0.7.
     """
 
     inspection: Inspection

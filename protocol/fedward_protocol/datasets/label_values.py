@@ -1,4 +1,4 @@
-"""Give regions the values that their labels have in a data set, so that predictions look like its label maps."""
+"""Give regions the values that their labels have in a dataset, so that predictions look like its label maps."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from fedward_protocol.datasets.labels import label_name
 
 
 def matching_labels(names: Sequence[str], declared: Collection[str]) -> set[str]:
-    """Return the labels of a data set that these names stand for: the same name, or else its synonyms."""
+    """Return the labels of a dataset that these names stand for: the same name, or else its synonyms."""
     others = {label_name(name) for name in names if name not in declared}
     return {label for label in declared if label in names or label_name(label) in others}
 
@@ -20,8 +20,8 @@ def paint_regions(regions: Mapping[str, Sequence[str]], labels: Mapping[str, int
     A region gets the lowest value among its labels that no later region covers, or else an unused value.
 
     Args:
-        regions: the names of each region's labels, of which the data set has at least one.
-        labels: the data set's values by name, in its own painting order.
+        regions: the names of each region's labels, of which the dataset has at least one.
+        labels: the dataset's values by name, in its own painting order.
     """
     declared = list(labels.values())
     positions = {}

@@ -1,4 +1,4 @@
-"""Normalise the spelling of label names, so that the same label is recognised in different data sets."""
+"""Normalise the spelling of label names, so that the same label is recognised in different datasets."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import unicodedata
 from functools import lru_cache
 
 ALL_REGIONS_UNDRAWN = (
-    "every region of the job has a label that the data set declares as undrawn. If a drawn label includes the undrawn "
+    "every region of the job has a label that the dataset declares as undrawn. If a drawn label includes the undrawn "
     'one, give it both values in dataset.json, such as "labels": {"liver": [1, 2], "tumour": 2}; otherwise leave this '
     "site out of the job"
 )

@@ -40,7 +40,7 @@ class Named:
     """The names, patient IDs and files by which a table or an opt-out list can refer to one case.
 
     Attributes:
-        files: the case's paths, relative to the data set's folder, with forward slashes.
+        files: the case's paths, relative to the dataset's folder, with forward slashes.
     """
 
     names: Sequence[str]

@@ -1,4 +1,4 @@
-"""The codes of warnings about data sets. Only codes and counts leave a site."""
+"""The codes of warnings about datasets. Only codes and counts leave a site."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ SEE_CHECK = " `fedward data check` prints the line to copy."
 
 
 class NoticeCode(StrEnum):
-    """What is suspicious about a data set that can still be trained on."""
+    """What is suspicious about a dataset that can still be trained on."""
 
     # Found in the values of one site.
     NOT_HOUNSFIELD = "NotHounsfield"
@@ -108,4 +108,4 @@ class NoticeCode(StrEnum):
     NO_VALIDATION_CASES = "NoValidationCases"
     """No usable case is held out."""
     SPLIT_NOT_APPLIED = "SplitNotApplied"
-    """The data set has cross-validation folds, and does not choose one."""
+    """The dataset has cross-validation folds, and does not choose one."""

@@ -1,4 +1,4 @@
-"""Find the files of a data set that may list opt-outs."""
+"""Find the files of a dataset that may list opt-outs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SIMILAR = re.compile(
 )
 """Matches file names that only suggest opt-outs, such as withdrawn.csv.
 
-Such a file is not applied as a list. It keeps the site from using the data set.
+Such a file is not applied as a list. It keeps the site from using the dataset.
 """
 
 TEXTS = (".txt", ".text", ".csv", ".tsv", ".lst", ".list")
@@ -33,7 +33,7 @@ def may_be_opt_out_list(path: str | PurePath) -> bool:
     """Return whether a file's path marks it as a list of opt-outs, or suggests that it may be one.
 
     Args:
-        path: the file's path in the data set. A name alone misses the files in a folder such as `opt-outs`.
+        path: the file's path in the dataset. A name alone misses the files in a folder such as `opt-outs`.
     """
     *folders, name = os.fspath(path).split(os.sep)  # noqa: PTH206 - called for every file
     is_similar = name.lower().endswith((*TEXTS, *DOCUMENTS)) and SIMILAR.search(name)
@@ -41,10 +41,10 @@ def may_be_opt_out_list(path: str | PurePath) -> bool:
 
 
 def find_lists(root: Path, *, is_deep: bool = True, endings: tuple[str, ...] = ()) -> list[Path]:
-    """Return the files that may list opt-outs, relative to the data set's folder. Hidden folders are skipped.
+    """Return the files that may list opt-outs, relative to the dataset's folder. Hidden folders are skipped.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         is_deep: also search its sub-folders. One that cannot be opened is skipped, as its cases are.
         endings: also return the files with these endings, whatever their names.
 

@@ -40,17 +40,17 @@ class Doubt(Enum):
 _EXPLANATIONS = {
     Doubt.NOBODY: (
         "no patient or case has that name, so nobody is left out for it",
-        "Correct the name. A patient who is not in the data set can stay listed.",
+        "Correct the name. A patient who is not in the dataset can stay listed.",
     ),
     Doubt.NEARLY: (
         "the name only nearly fits; the patients that it may mean are left out until it is corrected",
-        "Write the name as the data set has it, and a remark after a comma. If it is somebody else, start the line "
+        "Write the name as the dataset has it, and a remark after a comma. If it is somebody else, start the line "
         "with #.",
     ),
     Doubt.SEVERAL: (
         "several patients fit; all of them are left out until it is corrected",
         'Write one name in each line, such as that of a file. A first line "patient" says that the names are not '
-        "those of cases. If the cases are one patient's, declare that in the data set.",
+        "those of cases. If the cases are one patient's, declare that in the dataset.",
     ),
     Doubt.NUMBERS: (
         "numbers after the first name are also those of patients, who are NOT left out",
@@ -106,7 +106,7 @@ class Objection:
 
 @dataclass(frozen=True, slots=True)
 class Matches:
-    """The results of matching each line of a data set's opt-out lists with its patients."""
+    """The results of matching each line of a dataset's opt-out lists with its patients."""
 
     verdicts: tuple[LineMatch, ...] = ()
 
@@ -167,7 +167,7 @@ def _verdict(line: Line, found: set[str], patients: PatientIndex, named: set[str
 
 
 class PatientIndex:
-    """An index of a data set's patients, which finds them by an exact name or by a similar one."""
+    """An index of a dataset's patients, which finds them by an exact name or by a similar one."""
 
     def __init__(self, cases: Sequence[Named]) -> None:
         self._cases = cases

@@ -1,4 +1,4 @@
-"""Read the patients who have opted out: text files in the data set's folder, with one name a line."""
+"""Read the patients who have opted out: text files in the dataset's folder, with one name a line."""
 
 from __future__ import annotations
 
@@ -74,17 +74,17 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class OptOuts:
-    """The lines of a data set's opt-out lists, and the lists' paths in its folder."""
+    """The lines of a dataset's opt-out lists, and the lists' paths in its folder."""
 
     lines: tuple[Line, ...] = ()
     files: tuple[Path, ...] = ()
 
 
 def read_opt_outs(root: Path, known: Iterable[Path] | None = None) -> OptOuts:
-    """Read a data set's opt-outs; there are none without a file. Those of a pool are its sites'.
+    """Read a dataset's opt-outs; there are none without a file. Those of a pool are its sites'.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         known: the `files` of an earlier reading. With them, the sub-folders are not searched again.
 
     Raises:
@@ -117,7 +117,7 @@ def _read_lists(root: Path, known: Iterable[Path] | None) -> OptOuts:
     try:
         found = find_lists(root, is_deep=known is None, endings=TABLES)
     except OSError as error:
-        detail = f"the data set's folder cannot be searched for {FILE} ({error.strerror})"
+        detail = f"the dataset's folder cannot be searched for {FILE} ({error.strerror})"
         raise UnreadableOptOutsError(detail, "check its permissions") from error
     lists = set(filter(may_be_opt_out_list, found))
     for path in found:
@@ -129,7 +129,7 @@ def _read_lists(root: Path, known: Iterable[Path] | None) -> OptOuts:
 
 
 def unconsented(table: Path, dissent: str) -> UnreadableOptOutsError:
-    """Return the error for a data set's table in which a column shows that some patients have not consented.
+    """Return the error for a dataset's table in which a column shows that some patients have not consented.
 
     `dissent` describes what was found. An unusual file name is not shown, because it may be a person's name.
     """
@@ -142,7 +142,7 @@ def unconsented(table: Path, dissent: str) -> UnreadableOptOutsError:
 
 def _text_of(root: Path, path: Path) -> str:
     shown = shown_name(path)
-    remove = "move the file out of the data set"
+    remove = "move the file out of the dataset"
     if not OPT_OUT.search(str(path)):
         raise UnreadableOptOutsError(f"{shown} may list opt-outs", f"if so, put its names into {FILE}, and {remove}")
     unread = f"{shown} may hold opt-outs in a form that is not read", f"save them as plain text in {FILE}, and {remove}"

@@ -1,4 +1,4 @@
-"""The file that makes a folder a pool: a data set that consists of cases of other data sets on the same machine.
+"""The file that makes a folder a pool: a dataset that consists of cases of other datasets on the same machine.
 
 A pool holds no scan, label or patient's name. Its sites keep their own layouts, declarations and opt-outs.
 """
@@ -26,7 +26,7 @@ class PooledPatient(Frozen):
 
 
 class PooledSite(Frozen):
-    """The folder of a site's data set, and those of its patients who are in the pool."""
+    """The folder of a site's dataset, and those of its patients who are in the pool."""
 
     folder: Path
     patients: tuple[PooledPatient, ...]
@@ -83,7 +83,7 @@ def read_pool(root: Path) -> Pool:
 
 
 def pooled_folders(root: Path) -> dict[str, Path]:
-    """Return the folder of each site of a pool; none if `root` is another data set.
+    """Return the folder of each site of a pool; none if `root` is another dataset.
 
     Raises:
         RefusedError: as `read_pool`.
@@ -92,11 +92,11 @@ def pooled_folders(root: Path) -> dict[str, Path]:
 
 
 def refuse_pool(root: Path) -> None:
-    """Refuse a hospital's data set that is a pool, because its policy grants one folder and no other.
+    """Refuse a hospital's dataset that is a pool, because its policy grants one folder and no other.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN.
     """
     if is_pool(root):
-        cause = f"the data set has a {POOL_FILE}, which names other folders and serves only local runs"
+        cause = f"the dataset has a {POOL_FILE}, which names other folders and serves only local runs"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, "name a folder with scans in the policy")

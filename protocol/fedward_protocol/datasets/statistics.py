@@ -1,4 +1,4 @@
-"""The statistics of a site's data set: aggregates over its usable cases, never a list of cases."""
+"""The statistics of a site's dataset: aggregates over its usable cases, never a list of cases."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ class ChannelStatistics(Frozen):
 
 
 class LabelStatistics(Frozen):
-    """One label, or one region of several labels, that the data set declares."""
+    """One label, or one region of several labels, that the dataset declares."""
 
-    name: str = Field(max_length=64, description="Name in the data set")
+    name: str = Field(max_length=64, description="Name in the dataset")
     value: int = Field(ge=1, le=65535, description="Its value in a label map")
     drawn: bool = Field(True, description="False if the site declares that it has not drawn this label")
     cases: Count | None = Field(None, description="Cases that contain it; left out if too few patients have or lack it")
@@ -53,19 +53,19 @@ class LabelStatistics(Frozen):
 class ClassStatistics(Frozen):
     """One class of a target."""
 
-    name: str = Field(max_length=LONGEST_NAME, description="Name in the data set")
+    name: str = Field(max_length=LONGEST_NAME, description="Name in the dataset")
     cases: Count | None = Field(None, description="Cases that have it; left out if that would reveal a small group")
 
 
 class TargetStatistics(Frozen):
     """One column of a table of labels, or the folders of classes."""
 
-    name: str = Field(max_length=LONGEST_NAME, description="Name in the data set")
+    name: str = Field(max_length=LONGEST_NAME, description="Name in the dataset")
     classes: tuple[ClassStatistics, ...] = Field(max_length=MOST_CLASSES, description="Those that enough patients have")
 
 
 class Statistics(Frozen):
-    """The summary of a data set from which a job is configured."""
+    """The summary of a dataset from which a job is configured."""
 
     format: str = Field(max_length=32, description="Layout of the folder, as in data.format")
     cases: Count = Field(description="Usable cases")
@@ -75,7 +75,7 @@ class Statistics(Frozen):
     coarse_spacing: PerAxis = Field(description="Its 90th percentile")
     extent: PerAxis = Field(description="Median size of the box around the non-zero voxels, in millimetres")
     nonzero_fraction: float = Field(ge=0, le=1, description="Median share of a scan that this box covers")
-    channels: tuple[ChannelStatistics, ...] = Field(min_length=1, max_length=16, description="In the data set's order")
+    channels: tuple[ChannelStatistics, ...] = Field(min_length=1, max_length=16, description="In the dataset's order")
     labels: tuple[LabelStatistics, ...] = Field(
         max_length=MOST_REGIONS, description="Where they overlap, a later one covers an earlier one in a label map"
     )
@@ -94,7 +94,7 @@ class Statistics(Frozen):
         default_factory=tuple,
         max_length=16,
         exclude_if=lambda channels: not channels,
-        description="Channels that the data set declares, and that some or all of its cases lack",
+        description="Channels that the dataset declares, and that some or all of its cases lack",
     )
     layers: tuple[Annotated[int, Field(ge=1, le=65535)], ...] = Field(
         default_factory=tuple,
@@ -109,7 +109,7 @@ class Statistics(Frozen):
         return self.spacing == self.fine_spacing == self.coarse_spacing == (1, 1)
 
     def with_declared_labels(self) -> Statistics:
-        """Return a copy whose labels have only what the data set declares, and nothing that was measured in masks.
+        """Return a copy whose labels have only what the dataset declares, and nothing that was measured in masks.
 
         Labels that could overlap count as overlapping. The channels' intensities stay.
         """

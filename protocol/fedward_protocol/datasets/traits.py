@@ -1,4 +1,4 @@
-"""Properties of a whole data set that a reader of its scores must know, such as that only some slices are drawn.
+"""Properties of a whole dataset that a reader of its scores must know, such as that only some slices are drawn.
 
 They describe no single patient, and are sent to the hub.
 """
@@ -12,7 +12,7 @@ DECLARE_PATIENTS = (
     'name each case\'s patient in labels.csv or dataset.json, or add "oneCasePerPatient": true to dataset.json if no '
     "patient has two cases"
 )
-"""The remedy for a data set that does not declare its patients."""
+"""The remedy for a dataset that does not declare its patients."""
 
 
 class Trait(StrEnum):

@@ -1,4 +1,4 @@
-"""The `data` section of a plan: the data set, its channels, and the regions or targets to learn."""
+"""The `data` section of a plan: the dataset, its channels, and the regions or targets to learn."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ MEANINGFUL_EPSILON = 10.0
 """A larger ε protects nobody: e^10 = 22,026 is the factor by which an attacker's odds on a patient may change."""
 
 DEFAULT_DELTA = 1e-5
-"""The usual δ, which is below 1 / number of patients for any hospital's data set."""
+"""The usual δ, which is below 1 / number of patients for any hospital's dataset."""
 
 MEANINGFUL_DELTA = 1e-4
 """The largest δ that counts as a protection. δ is about the probability that ε does not hold."""

@@ -1109,7 +1109,7 @@ class Hello(_message.Message):
     def versions(self) -> Global___VersionRange: ...
     @_builtins.property
     def traits(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """of the data set: codes of fedward_protocol.datasets.traits"""
+        """of the dataset: codes of fedward_protocol.datasets.traits"""
 
     def __init__(
         self,

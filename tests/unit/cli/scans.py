@@ -1,4 +1,4 @@
-"""Tiny CT data sets in nnU-Net's layout."""
+"""Tiny CT datasets in nnU-Net's layout."""
 
 import json
 import zlib

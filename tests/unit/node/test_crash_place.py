@@ -1,4 +1,4 @@
-"""A crash in a data set's code has the same place with and without a DataLoader's workers."""
+"""A crash in a dataset's code has the same place with and without a DataLoader's workers."""
 
 import runpy
 import sys

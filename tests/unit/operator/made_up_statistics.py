@@ -1,4 +1,4 @@
-"""Statistics of a made-up data set."""
+"""Statistics of a made-up dataset."""
 
 import hashlib
 

@@ -106,7 +106,7 @@ spec:
                 maximum: 1024
               datasets:
                 type: array
-                description: Data sets that jobs can use
+                description: Datasets that jobs can use
                 default: []
                 maxItems: 64
                 items:
@@ -114,7 +114,7 @@ spec:
                   pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
               cases:
                 type: object
-                description: Cases per data set, if the hospital publishes them
+                description: Cases per dataset, if the hospital publishes them
                 maxProperties: 64
                 additionalProperties:
                   type: integer

@@ -1232,7 +1232,7 @@ spec:
                               maximum: 1
                             channels:
                               type: array
-                              description: In the data set's order
+                              description: In the dataset's order
                               minItems: 1
                               maxItems: 16
                               items:
@@ -1272,14 +1272,14 @@ spec:
                               maxItems: 512
                               items:
                                 type: object
-                                description: One label, or one region of several labels, that the data set declares.
+                                description: One label, or one region of several labels, that the dataset declares.
                                 required:
                                 - name
                                 - value
                                 properties:
                                   name:
                                     type: string
-                                    description: Name in the data set
+                                    description: Name in the dataset
                                     maxLength: 64
                                   value:
                                     type: integer
@@ -1338,7 +1338,7 @@ spec:
                                 properties:
                                   name:
                                     type: string
-                                    description: Name in the data set
+                                    description: Name in the dataset
                                     maxLength: 64
                                   classes:
                                     type: array
@@ -1352,7 +1352,7 @@ spec:
                                       properties:
                                         name:
                                           type: string
-                                          description: Name in the data set
+                                          description: Name in the dataset
                                           maxLength: 64
                                         cases:
                                           type: integer
@@ -1361,7 +1361,7 @@ spec:
                                           maximum: 10000000
                             incompleteChannels:
                               type: array
-                              description: Channels that the data set declares, and that some or all of its cases lack
+                              description: Channels that the dataset declares, and that some or all of its cases lack
                               maxItems: 16
                               items:
                                 type: string

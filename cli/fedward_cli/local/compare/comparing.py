@@ -67,12 +67,12 @@ def compare(
         out: the comparison's folder. Runs that it holds already are resumed or reused.
         run: runs one training.
         new_view: returns a view for the progress of one training.
-        simulated_sites: the number of sites into which the request's one data set is divided.
+        simulated_sites: the number of sites into which the request's one dataset is divided.
         folds: the number of folds of a cross-validation, for each of which everything is trained.
 
     Raises:
         InputError: the job or a variant is invalid, or another comparison uses the folder. Nothing was trained.
-            Or a patient has opted out of the data set from which the sites were copied; no training begins after that.
+            Or a patient has opted out of the dataset from which the sites were copied; no training begins after that.
     """
     if seeds < 1:
         raise InputError("--seeds is the number of seeds, and must be at least 1")
@@ -149,7 +149,7 @@ def _check_sites(request: Request) -> None:
     source = request.program
     if source and source.is_dir() and not is_bundle(source) and not request.arguments:
         raise InputError(
-            f"{source}: is no folder of sites. To divide one data set into simulated hospitals, add --sites NUMBER; "
+            f"{source}: is no folder of sites. To divide one dataset into simulated hospitals, add --sites NUMBER; "
             "for real hospitals, give --site NAME=DIR for each"
         )
 

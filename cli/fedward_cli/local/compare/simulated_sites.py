@@ -1,4 +1,4 @@
-"""The sites into which `fedward compare --sites` divides one data set, in the comparison's folder."""
+"""The sites into which `fedward compare --sites` divides one dataset, in the comparison's folder."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ class _Simulated(Origin):
 
 
 def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[[str], None]) -> Request:
-    """Divide the request's data set into sites in the comparison's folder, unless that was done before."""
+    """Divide the request's dataset into sites in the comparison's folder, unless that was done before."""
     source = request.source
     if source is None or not source.is_dir() or request.sites:
         raise InputError(
-            "--sites divides one data set, as in `fedward compare DIR --sites 4`. With a job file or a training "
+            "--sites divides one dataset, as in `fedward compare DIR --sites 4`. With a job file or a training "
             "program, divide it with `fedward data split`, and give the result as --site DIR"
         )
     if sites_in(source):
@@ -74,7 +74,7 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
                 threads=reading_threads(),
             )
         if divided.declared_test_cases:
-            say(f"the external site test has the data set's own {plural(divided.declared_test_cases, 'test case')}")
+            say(f"the external site test has the dataset's own {plural(divided.declared_test_cases, 'test case')}")
         for notice in (*divided.left_out, *divided.notices):
             if notice.code not in TABULATED:  # the classes are checked before the first training
                 say(f"warning: {source}: {notice.message}. {notice.remedy_without_setting}")
@@ -84,7 +84,7 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
 
 
 def source_of_sites(out: Path) -> Path | None:
-    """Return the data set that the comparison in the folder `out` has divided; None if that is not recorded."""
+    """Return the dataset that the comparison in the folder `out` has divided; None if that is not recorded."""
     record = out / f"{SIMULATED_SITES}.json"
     try:
         return Path(parse(_Simulated, record.read_bytes(), str(record)).source)
@@ -95,7 +95,7 @@ def source_of_sites(out: Path) -> Path | None:
 def _check_same_sites(record: Path, wanted: _Simulated, out: Path) -> None:
     made = parse(_Simulated, record.read_bytes(), str(record)) if record.exists() else None
     if made is None or made.model_copy(update={"opt_outs": wanted.opt_outs}) != wanted:
-        raise InputError(f"{out}: has sites from another data set, number, target or pattern; choose another --out")
+        raise InputError(f"{out}: has sites from another dataset, number, target or pattern; choose another --out")
     if made.opt_outs != wanted.opt_outs:
         raise outdated_copy(out / SIMULATED_SITES, made)
 

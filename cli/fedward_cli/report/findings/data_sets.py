@@ -1,4 +1,4 @@
-"""The findings about the sites' data sets."""
+"""The findings about the sites' datasets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read the scores of single held-out cases from a local run, each with the data set that the case comes from."""
+"""Read the scores of single held-out cases from a local run, each with the dataset that the case comes from."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class ScoredCase:
     """The scores of a run's delivered model on one case.
 
     Attributes:
-        site: the name of the case's own site, also if the run read it from a pooled data set.
+        site: the name of the case's own site, also if the run read it from a pooled dataset.
         patient: the patient's name at that site.
         values: its scores by metric.
         predictions: a classifier's predictions, for each class that is known of the case.
@@ -54,7 +54,7 @@ class ScoredCase:
 def held_out_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:
     """Return the scored test and external cases of a completed local run, or if it has none, its validation cases.
 
-    A pooled data set at an external site holds what other sites have held out, so its cases are not external. The
+    A pooled dataset at an external site holds what other sites have held out, so its cases are not external. The
     result is empty for a job on a cluster, and for a program that reports no single cases.
     """
     folder = Folder(out)

@@ -60,7 +60,7 @@ class Suspect:
 
 
 def suspect_of(root: Path, path: Path) -> Suspect | None:
-    """Return what a file of the data set in `root` is named like, or None if that is no declaration."""
+    """Return what a file of the dataset in `root` is named like, or None if that is no declaration."""
     ending = path.suffix.lower()
     # Office's lock files, and the files that BIDS keeps for each subject, declare nothing.
     if ending not in (*READABLE_ENDINGS, *_OTHER_ENDINGS) or path.name.startswith(("~$", "sub-")):

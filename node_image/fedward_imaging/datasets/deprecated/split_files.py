@@ -22,7 +22,7 @@ def split_file_paths(root: Path, described: Path) -> set[Path]:
 
 
 def declared_split(folder: Folder, description: Description) -> list[Proposal]:
-    """Return the split that the data set's files declare; empty if the cases already have it."""
+    """Return the split that the dataset's files declare; empty if the cases already have it."""
     divided = with_sides(folder, description)
     if divided.cases == folder.cases:
         return []
@@ -31,7 +31,7 @@ def declared_split(folder: Folder, description: Description) -> list[Proposal]:
 
 
 def fold_notices(description: Description) -> tuple[Notice, ...]:
-    """Return a warning if a data set has cross-validation folds, but chooses none."""
+    """Return a warning if a dataset has cross-validation folds, but chooses none."""
     has_folds = lists_folds(description) or (description.folder / _FOLDS).exists()
     return (UNCHOSEN_FOLDS,) if has_folds and description.fold is None else ()
 

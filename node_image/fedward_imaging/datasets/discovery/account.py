@@ -1,4 +1,4 @@
-"""List how each file of a data set's folder is read: as a scan, a mask, a table, a declaration, or not at all.
+"""List how each file of a dataset's folder is read: as a scan, a mask, a table, a declaration, or not at all.
 
 This list is called an account. It names files and columns, so it stays at the site.
 """
@@ -48,7 +48,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FileGroup:
-    """The files of a data set that are read in the same way, such as all scans, or all that are unused for one reason.
+    """The files of a dataset that are read in the same way, such as all scans, or all that are unused for one reason.
 
     Attributes:
         why: the reason why the files are unused, or "" for any other role.
@@ -73,7 +73,7 @@ class FileGroup:
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A report for the user of how Fedward reads a data set's folder: which files are scans, masks, tables or unused.
+    """A report for the user of how Fedward reads a dataset's folder: which files are scans, masks, tables or unused.
 
     Each file is in exactly one of the groups in `files`.
 
@@ -110,7 +110,7 @@ class Account:
 
 
 def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account:
-    """List how a job with these `data` settings reads each file and table column of a data set.
+    """List how a job with these `data` settings reads each file and table column of a dataset.
 
     `shown` is the case to present as an example.
     """
@@ -181,7 +181,7 @@ def _example(root: Path, case: Case | None) -> dict[str, str]:
 
 
 def _paths(folder: Folder, files: Sequence[Path]) -> dict[str, Any]:
-    """Return the dataset.json fields, such as "scanPath", that would locate this data set's files.
+    """Return the dataset.json fields, such as "scanPath", that would locate this dataset's files.
 
     A standard layout needs none.
     """

@@ -32,7 +32,7 @@ def automatic_cases(root: Path) -> set[str]:
     """Return the names of the cases that software has labelled; none without a readable dataset.json."""
     try:
         return listed_in(read_description(root / DESCRIPTION).document)
-    except (OSError, RefusedError):  # reported when the data set is opened
+    except (OSError, RefusedError):  # reported when the dataset is opened
         return set()
 
 

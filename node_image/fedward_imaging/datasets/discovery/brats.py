@@ -33,10 +33,10 @@ def find_brats(files: Sequence[Path], wanted: str, declared: Labels) -> Folder |
     """Return the cases whose files are named as in the BraTS challenge; None if there are none.
 
     Args:
-        files: all files of the data set's folder.
+        files: all files of the dataset's folder.
         wanted: the job's `data.format`. If it names a BraTS edition, such as brats2021, that edition defines the label
             values, even if the files are named as in another one.
-        declared: the data set's own labels, which take precedence.
+        declared: the dataset's own labels, which take precedence.
     """
     volumes = [path for path in distinct_images(files) if ending_of(path.name) not in (*PICTURES, *SEGMENTS)]
     groups: dict[tuple[Path, str], list[tuple[str, Path]]] = defaultdict(list)
@@ -69,7 +69,7 @@ def _case(name: str, found: list[tuple[str, Path]]) -> Case:
 
 
 def _with_childrens_labels(folder: Folder) -> Folder:
-    """Switch the data set to the four labels of paediatric BraTS if its cases use them.
+    """Switch the dataset to the four labels of paediatric BraTS if its cases use them.
 
     Early paediatric releases have the three labels of adults under the same file names, so the masks decide.
     """

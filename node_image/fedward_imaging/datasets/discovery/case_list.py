@@ -41,7 +41,7 @@ class CaseList:
     telling_columns: tuple[str, ...] = ()
 
     def as_folder(self, layout: str, root: Path) -> Folder:
-        """Return a `Folder`, the description of a data set, with these cases and without label names or values."""
+        """Return a `Folder`, the description of a dataset, with these cases and without label names or values."""
         folder = Folder(
             layout,
             self.cases,
@@ -73,7 +73,7 @@ class Entry:
 
 
 def list_cases(entries: Sequence[Entry], description: Description, source: str) -> CaseList:
-    """Build the list of a data set's cases from `entries`, each of which holds the files of one case.
+    """Build the list of a dataset's cases from `entries`, each of which holds the files of one case.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if a case has two files for one channel.

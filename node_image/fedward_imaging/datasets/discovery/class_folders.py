@@ -41,8 +41,8 @@ def with_folder_classes(
     Also return for each scan the name of the folder, inside or around its class folder, that may be its patient.
 
     Args:
-        root: the data set's folder.
-        scans: all scans of the data set.
+        root: the dataset's folder.
+        scans: all scans of the dataset.
         target: the name of the target whose classes the folders give.
         classes: the job's classes of this target, if it lists them.
         description: the parsed dataset.json, which may name the folders that are classes.
@@ -75,7 +75,7 @@ def _without_outer_folders(paths: Sequence[_Folders], classes: Sequence[str]) ->
     """Remove from each path the leading folders that do not stand for classes.
 
     These are the single top folder of an unpacked archive, folders of splits such as train and test, and numbered
-    portions of a data set such as fold_0.
+    portions of a dataset such as fold_0.
     """
     while names := sorted({path[0] for path in paths if path}):
         is_archive = len(names) == 1 and all(len(path) > 1 for path in paths)

@@ -1,4 +1,4 @@
-"""Decide whether the classes of a data set's scans come from a table or from the names of their folders.
+"""Decide whether the classes of a dataset's scans come from a table or from the names of their folders.
 
 A table that dataset.json names is always used, and so is labels.csv. Any other table is preferred to the folders if it
 lists the scans and has a target's column, unless it only repeats the folders' classes.
@@ -63,7 +63,7 @@ def from_tables(
 
 
 def from_folders(folder: Folder, wanted: Wanted, description: Description) -> tuple[Folder, list[str | None]]:
-    """Give each case the class that its path shows, and return the data set with these classes.
+    """Give each case the class that its path shows, and return the dataset with these classes.
 
     Also return for each case the name of the directory that may stand for its patient, or None.
 
@@ -116,7 +116,7 @@ def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Descript
 
 
 def _names_scans(table: Table, index: RowIndex, description: Description) -> bool:
-    """Return whether a table's cells refer to any of the data set's scans, even if a cell fits several scans."""
+    """Return whether a table's cells refer to any of the dataset's scans, even if a cell fits several scans."""
     try:
         check_header(table, index)
         layout_of(table, index, [], description)

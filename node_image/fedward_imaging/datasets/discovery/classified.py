@@ -1,4 +1,4 @@
-"""Find the cases of a data set for classification: scans with a table of labels, or in one folder for each class."""
+"""Find the cases of a dataset for classification: scans with a table of labels, or in one folder for each class."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
     """Find a folder's scans with their classes, without reading masks. A case may have no class at all.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         targets: the classes by target. The default is the targets of dataset.json, or every column that could be a
             target.
         layout: `data.format`.
@@ -89,7 +89,7 @@ def find_with_targets(
     """Find a folder's scans with their patients, their splits and, in `Case.classes`, the values of their targets.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         targets: the classes by target. The default is the targets of dataset.json.
         layout: `data.format`.
         read: a function that reads the values from the tables, or returns None if the names of folders give them.
@@ -134,7 +134,7 @@ def find_with_targets(
 
 
 def find_any(root: Path, layout: str = "auto") -> Folder:
-    """Find a data set's cases for segmentation or, if it has classes instead of masks, for classification.
+    """Find a dataset's cases for segmentation or, if it has classes instead of masks, for classification.
 
     Raises:
         RefusedError: no cases are found. If there is a table of classes, the error says what is wrong with it.
@@ -151,10 +151,10 @@ def find_any(root: Path, layout: str = "auto") -> Folder:
 
 
 def find_segmented(root: Path, layout: str) -> Folder:
-    """Find a data set's cases for segmentation. This is for jobs that name no classification target.
+    """Find a dataset's cases for segmentation. This is for jobs that name no classification target.
 
     Raises:
-        RefusedError: no cases are found. If the data set has classes but no masks, the error suggests a target.
+        RefusedError: no cases are found. If the dataset has classes but no masks, the error suggests a target.
     """
     try:
         return find_cases(root, layout)
@@ -176,10 +176,10 @@ def find_segmented(root: Path, layout: str) -> Folder:
 
 
 def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
-    """Read a data set for classification although the job names no target; None unless it clearly has classes.
+    """Read a dataset for classification although the job names no target; None unless it clearly has classes.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         layout: `data.format`.
         refusal: the error that explains why the folder cannot be segmented.
     """
@@ -218,7 +218,7 @@ def _is_about_declaration(refused: RefusedError) -> bool:
 def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
     """Return whether a folder that was taken for a class really holds the masks of the scans in another folder.
 
-    `refusal` is the error from reading the data set for segmentation. The result is True only if that error suggests a
+    `refusal` is the error from reading the dataset for segmentation. The result is True only if that error suggests a
     way to pair scans with masks.
     """
     assert folder.root is not None
@@ -231,7 +231,7 @@ def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
 
 
 def _unread_mask_notices(classified: Folder, refusal: RefusedError) -> tuple[Notice, ...]:
-    """Warn that a data set is read for classification only because its masks could not be paired with its scans.
+    """Warn that a dataset is read for classification only because its masks could not be paired with its scans.
 
     The warning offers the dataset.json fields with which it would be read for segmentation.
     """
@@ -254,7 +254,7 @@ def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
 
 
 def _are_domains(cases: Sequence[Case]) -> bool:
-    """Return whether the supposed classes are parts of a segmentation data set, and not findings.
+    """Return whether the supposed classes are parts of a segmentation dataset, and not findings.
 
     They are if a folder is named like source/ or unlabelled/, or if each holds the scans of another modality.
     """
@@ -282,7 +282,7 @@ def _serves_declared_targets(folder: Folder) -> bool:
 def _find_scans(
     root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
 ) -> tuple[Folder, tuple[str, ...]]:
-    """Find the scans of a classification data set, without their classes.
+    """Find the scans of a classification dataset, without their classes.
 
     Also return the channel names from before colour pictures were split into red, green and blue. The test cases that
     dataset.json lists are used only if a table names them.

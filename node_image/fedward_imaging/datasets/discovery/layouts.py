@@ -76,14 +76,14 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     """Find a folder's cases and what their labels mean.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         wanted: `data.format`.
 
     Raises:
         RefusedError: DATASET_EMPTY, DATASET_UNREADABLE, or DATASET_FORMAT_UNKNOWN with what was found instead.
     """
     files, unopened = walk(root)
-    # Converted data sets below a BraTS release do not describe it.
+    # Converted datasets below a BraTS release do not describe it.
     description = find_description(root, [path for path in files if wanted not in RELEASES or path.parent == root])
     try:
         folder = _labelled(root, description, files, wanted)
@@ -167,7 +167,7 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
 
 
 def _with_label_table(folder: Folder, description: Description, files: list[Path], declared: list[Proposal]) -> Folder:
-    """Settle the patients and splits of a data set in a standard layout, with the patients of a labels.csv.
+    """Settle the patients and splits of a dataset in a standard layout, with the patients of a labels.csv.
 
     These are used only if they group cases together: mere new names would change the random split, which depends on
     the patients' names.

@@ -36,7 +36,7 @@ _NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage
 
 
 class _Files:
-    """An index of a data set's image files by their paths without endings.
+    """An index of a dataset's image files by their paths without endings.
 
     Endings are ignored because a file that dataset.json lists as .nii.gz has often been unpacked to .nii.
     """
@@ -230,7 +230,7 @@ def _check_one_split_each(
 ) -> None:
     """Refuse a case that dataset.json lists both for training and for validation or test.
 
-    A case may be listed for both validation and test, as some public data sets do.
+    A case may be listed for both validation and test, as some public datasets do.
     """
     splits: dict[str, set[str | None]] = defaultdict(set)
     for entry, split in [*entries, *((entry, TEST) for entry in test)]:
@@ -301,7 +301,7 @@ def _images(files: _Files, listed: str | list[str]) -> dict[str, Volume]:
 
 
 def _count_notices(document: dict[str, Any], training: int, validation: int) -> list[Notice]:
-    # Some data sets count their validation cases among the training cases.
+    # Some datasets count their validation cases among the training cases.
     counts = {"numTraining": (training, training + validation)}
     if validation:
         counts["numValidation"] = (validation, validation)

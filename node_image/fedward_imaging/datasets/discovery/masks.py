@@ -59,7 +59,7 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
     notices = notice_about(
         [case.name for case, group in zip(cases, groups, strict=True) if len(group.images) > len(case.images)],
         NoticeCode.FILES_UNUSED,
-        "cases have images that are none of the data set's channels",
+        "cases have images that are none of the dataset's channels",
         'Name each image after its channel, and list the channels under "channel_names" in a dataset.json.',
     )
     folder = Folder(MASKS_FORMAT, tuple(cases), channels, description.labels, notices=notices)
@@ -126,7 +126,7 @@ def check_masks(folder: Folder) -> Folder:
     notices = notice_about(
         [case.name for case in folder.cases if not known.issuperset(map(label_name, case.masks))],
         NoticeCode.FILES_UNUSED,
-        "cases have masks that are none of the data set's labels",
+        "cases have masks that are none of the dataset's labels",
         'List all that are to be segmented under "labels" in dataset.json.',
     )
     # A name that few cases have may be a patient's.
@@ -188,7 +188,7 @@ def is_modality(name: str) -> bool:
 
 
 def _common_channels(groups: list[_Group]) -> tuple[str, ...]:
-    """Return the channel names of a data set that declares none: the image names that most cases have.
+    """Return the channel names of a dataset that declares none: the image names that most cases have.
 
     A name that only one case has counts only if it is a modality, because it may be a patient's name.
     """
@@ -234,7 +234,7 @@ def _segments(case: Case) -> list[tuple[str, int]]:
 
 
 def with_named_labels(folder: Folder, description: Description) -> Folder:
-    """Return the data set with labels made from the names of its mask files and 3D Slicer segments.
+    """Return the dataset with labels made from the names of its mask files and 3D Slicer segments.
 
     The labels are numbered in alphabetical order.
     """

@@ -39,7 +39,7 @@ _NO_MASK = (
 
 
 def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> Folder | None:
-    """Find a data set's scans and pair them with their masks.
+    """Find a dataset's scans and pair them with their masks.
 
     The result is None if dataset.json gives neither path patterns nor a table of cases, and no mask is named after a
     scan.

@@ -38,7 +38,7 @@ def other_scans(
     """Find groups of unused images that could also be the scans of most masks, and return each group's pairs.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         links: the guessed pairs of a scan and a mask.
         left_out: the images that are in none of these pairs.
         pair: a function that pairs the given images with the same masks.

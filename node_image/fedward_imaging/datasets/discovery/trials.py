@@ -14,7 +14,7 @@ from fedward_imaging.io.reading import read_grid
 from fedward_protocol.reasons import Reason, RefusedError
 
 Find = Callable[[Mapping[str, Any], Sequence[Path]], Folder]
-"""A function that finds the data set in the given files, using the given fields of dataset.json."""
+"""A function that finds the dataset in the given files, using the given fields of dataset.json."""
 
 
 def usable_choices(choices: Iterable[OfferedDescription], find: Find) -> list[OfferedDescription]:
@@ -55,7 +55,7 @@ def _tried(choice: OfferedDescription, find: Find) -> Iterator[OfferedDescriptio
 
 
 def _drawn_channel(folder: Folder) -> str | None:
-    """Return the first channel whose image has the same size as the mask, judging by the data set's first case.
+    """Return the first channel whose image has the same size as the mask, judging by the dataset's first case.
 
     Return None if no channel has that size, or if the case has only one image file.
     """

@@ -108,7 +108,7 @@ def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
 def chosen_scans(root: Path, images: Sequence[Path], description: Description) -> list[Path]:
     """Return the images that are scans: those whose paths contain one of the "scanNames" in dataset.json.
 
-    Without that field all images are returned, except those in a BIDS data set's folders derivatives and sourcedata.
+    Without that field all images are returned, except those in a BIDS dataset's folders derivatives and sourcedata.
     """
     if description.scan_names:
         chosen = [path for path in images if any(mentions(root, path, text) for text in description.scan_names)]
@@ -142,8 +142,8 @@ def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[s
     """Return the channels that the names of most scans' files give, or else one channel "image".
 
     Args:
-        files: the images of a data set that declares no channels.
-        listed: the cells of the data set's table. If they name CASE_0001, such numbers count scans and not channels.
+        files: the images of a dataset that declares no channels.
+        listed: the cells of the dataset's table. If they name CASE_0001, such numbers count scans and not channels.
     """
     keys = defaultdict(set)
     for path in files:

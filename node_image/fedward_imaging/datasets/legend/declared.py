@@ -69,7 +69,7 @@ def declaration(labels: Labels, legend: Legend) -> dict[str, Any]:
 
 
 def declaration_of(folder: Folder) -> dict[str, Any]:
-    """Return the "labels" field of dataset.json with which any subset of the cases gets the whole data set's labels.
+    """Return the "labels" field of dataset.json with which any subset of the cases gets the whole dataset's labels.
 
     If an annotation tool's file explains the masks' colours or numbers, the subset still needs that file.
     """

@@ -1,4 +1,4 @@
-"""Infer a data set's labels from the values or colours ("shades") that occur in all of its label maps."""
+"""Infer a dataset's labels from the values or colours ("shades") that occur in all of its label maps."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ Summaries = Collection[Summary]
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """The labels that were inferred from the contents of a data set's masks.
+    """The labels that were inferred from the contents of a dataset's masks.
 
     `legend` maps the values or colours in the files to the labels' values, and `notices` warns of what was assumed.
     """
@@ -55,7 +55,7 @@ class Reading:
 
 
 def infer(summaries: Summaries) -> Reading:
-    """Infer a data set's labels from the values or colours that occur in its masks.
+    """Infer a dataset's labels from the values or colours that occur in its masks.
 
     Each value or colour becomes a label. If the values only number the objects in each mask, they form a single label.
 
@@ -75,7 +75,7 @@ def infer(summaries: Summaries) -> Reading:
 
 
 def infer_colours(summaries: Summaries) -> Reading:
-    """Infer a label for each colour that is drawn in a data set's masks.
+    """Infer a label for each colour that is drawn in a dataset's masks.
 
     If there are several, each is named after its colour, as in colour_ff0000, so that sites agree on the names even if
     they do not all use the same colours.

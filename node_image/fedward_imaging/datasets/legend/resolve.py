@@ -1,4 +1,4 @@
-"""Decide once what a data set's label maps mean: by dataset.json, an annotation tool's file, or their content."""
+"""Decide once what a dataset's label maps mean: by dataset.json, an annotation tool's file, or their content."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ _NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that 
 
 
 def with_legend(folder: Folder, description: Description, files: Sequence[Path]) -> Folder:
-    """Return the data set with a legend for each label map, which says what label each value or colour stands for.
+    """Return the dataset with a legend for each label map, which says what label each value or colour stands for.
 
-    If the data set has no labels yet, they are taken from an annotation tool's label files or from the label maps.
+    If the dataset has no labels yet, they are taken from an annotation tool's label files or from the label maps.
 
     Args:
         folder: the cases, with the labels that dataset.json, the layout or the names of masks give, if any.
         description: the parsed dataset.json.
-        files: all files of the data set.
+        files: all files of the dataset.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if the files are no masks, or a tool's label file cannot be used.
@@ -93,7 +93,7 @@ def _by_colour_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path
 def _by_value_lists(
     folder: Folder, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
 ) -> Folder | None:
-    """Return the data set with its mask values named by the label files of ITK-SNAP or Roboflow.
+    """Return the dataset with its mask values named by the label files of ITK-SNAP or Roboflow.
 
     `lists` holds the name of each value for each such file. A file often serves many studies, so labels that no mask
     has are left out. Return None if the files do not describe these masks.
@@ -133,7 +133,7 @@ def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists:
 def _by_lists(
     folder: Folder, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
 ) -> Folder | None:
-    """Return the data set with each mask's values or colours mapped to labels by an annotation tool's label file.
+    """Return the dataset with each mask's values or colours mapped to labels by an annotation tool's label file.
 
     `sources` gives each mask's label file, and `lists` the name of each value or colour in that file. Return None if
     these files have a label that dataset.json does not declare.

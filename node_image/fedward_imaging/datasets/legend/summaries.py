@@ -1,4 +1,4 @@
-"""Read a data set's label maps, and keep of each only which values or colours ("shades") occur in it."""
+"""Read a dataset's label maps, and keep of each only which values or colours ("shades") occur in it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MOST_FILES = 4096
 _MOST_VOXELS = 1 << 30
 """The number of voxels to read from label maps, which bounds the time that finding the cases takes.
 
-A rare label that is not declared can therefore be missed in a large data set, and its cases are then unusable.
+A rare label that is not declared can therefore be missed in a large dataset, and its cases are then unusable.
 """
 _MANY_SHADES = 32
 _MOST_CHANGES = 0.7
@@ -73,7 +73,7 @@ class Summary:
 
 
 def summarise(paths: Sequence[Path], most: int = MOST_FILES) -> dict[Path, Summary]:
-    """Summarise the readable label maps, or an evenly spread sample of them in a large data set."""
+    """Summarise the readable label maps, or an evenly spread sample of them in a large dataset."""
     summaries = _summarise_some(paths, FEWEST_FILES)
     voxels = sum(each.voxels for each in summaries.values())
     affordable = min(most, _MOST_VOXELS * len(summaries) // max(voxels, 1))

@@ -1,4 +1,4 @@
-"""The near copies among the cases of one data set, or of several on one machine. All of this stays at the site."""
+"""The near copies among the cases of one dataset, or of several on one machine. All of this stays at the site."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ REMEDY = "See the pairs with fedward data check --html. If a pair lies in two sp
 
 @dataclass(frozen=True, slots=True)
 class NearCopies:
-    """The result of searching one data set.
+    """The result of searching one dataset.
 
     Attributes:
         cases: all cases of the folder. After `with_splits`, the `side` of each is the split of a new job.
         signatures: the signature of each case; empty if it is unusable or excluded.
         pairs: the near copies that count as different patients, by their positions in `cases`.
-        root: the folder of the data set, whose record keeps the pairs.
+        root: the folder of the dataset, whose record keeps the pairs.
     """
 
     cases: Sequence[Case] = field(default=(), repr=False)
@@ -59,7 +59,7 @@ class NearCopies:
 
 
 def search_once(root: Path | None, signatures: Sequence[bytes], owners: Sequence[str]) -> list[Pair]:
-    """Return the result of `find_near_copies`, from the record of the data set `root` if the arguments are the same."""
+    """Return the result of `find_near_copies`, from the record of the dataset `root` if the arguments are the same."""
     inputs = digest_of([hashlib.sha256(each).hexdigest() for each in signatures], list(owners))
     with open_record(root) as record:
         return record.once(key_of_all_cases(inputs), list[Pair], lambda: find_near_copies(signatures, owners))
@@ -94,7 +94,7 @@ class SiteCase(NamedTuple):
 
 
 def pairs_of_sites(sites: Mapping[str, NearCopies]) -> list[tuple[SiteCase, SiteCase]]:
-    """Search for near copies between several data sets. Return those, and then the ones within each data set."""
+    """Search for near copies between several datasets. Return those, and then the ones within each dataset."""
     cases = {site: [SiteCase(site, case) for case in found.cases] for site, found in sites.items()}
     everyone = [each for own in cases.values() for each in own]
     signatures = [each for found in sites.values() for each in found.signatures]

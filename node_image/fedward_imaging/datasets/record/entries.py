@@ -1,4 +1,4 @@
-"""Look up what was computed from a data set's files, or compute and record it."""
+"""Look up what was computed from a dataset's files, or compute and record it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _current: ContextVar[Record | None] = ContextVar("record", default=None)
 
 
 class Record:
-    """The record of the data set in the folder `root`. It holds digests in place of the names of files."""
+    """The record of the dataset in the folder `root`. It holds digests in place of the names of files."""
 
     def __init__(self, store: Store, root: Path | None = None) -> None:
         self._store = store
@@ -58,7 +58,7 @@ class Record:
 
 
 def key_of_files(root: Path | None, files: Sequence[Path], question: object) -> Key | None:
-    """Return the key for a result of a data set's `files` as they are now; None if it must not be recorded."""
+    """Return the key for a result of a dataset's `files` as they are now; None if it must not be recorded."""
     versions = list(map(file_version, files))
     if not (versions and all(versions)):
         return None
@@ -77,7 +77,7 @@ def _subject(root: Path | None, path: Path) -> bytes:
 
 @contextmanager
 def open_record(root: Path | None) -> Iterator[Record]:
-    """Open a data set's record, which is the `current_record` during the block.
+    """Open a dataset's record, which is the `current_record` during the block.
 
     If it cannot be kept on disk, it lasts as long as this process.
     """
@@ -92,7 +92,7 @@ def open_record(root: Path | None) -> Iterator[Record]:
 
 
 def current_record() -> Record:
-    """Return the record of the data set that this thread is opening, or else one in memory."""
+    """Return the record of the dataset that this thread is opening, or else one in memory."""
     return _current.get() or record_in_memory()
 
 

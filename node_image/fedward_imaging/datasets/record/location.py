@@ -1,4 +1,4 @@
-"""Where the records of a user's data sets lie, and how long they stay."""
+"""Where the records of a user's datasets lie, and how long they stay."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
 _UNUSED_S = 30 * 86_400
 _MANY_FILES = 1000
 _MANY_BYTES = 200 * 10**6
-"""A data set below both sizes is soon read again, which does not justify thumbnails in a user's cache."""
+"""A dataset below both sizes is soon read again, which does not justify thumbnails in a user's cache."""
 _DATABASE = "cases.db"
 _SOURCE = "data-set"
-"""The file with the path of a record's data set. Its time of modification is that of the record's last use."""
+"""The file with the path of a record's dataset. Its time of modification is that of the record's last use."""
 
 
 def record_folder(root: Path) -> Path | None:
-    """Return the folder for a data set's record; None if records are turned off, or it would lie in the data set."""
+    """Return the folder for a dataset's record; None if records are turned off, or it would lie in the dataset."""
     records = _records()
     source = _resolved(root)
     if records is None or records.is_relative_to(source):
@@ -30,9 +30,9 @@ def record_folder(root: Path) -> Path | None:
 
 
 def prepare_file(root: Path) -> Path | None:
-    """Create the folder for a data set's record, and return the path of its database; None if it gets none.
+    """Create the folder for a dataset's record, and return the path of its database; None if it gets none.
 
-    A small data set gets a record only in a folder that the user has named. One from an earlier check is deleted.
+    A small dataset gets a record only in a folder that the user has named. One from an earlier check is deleted.
     """
     with suppress(OSError):
         if root.is_dir() and (folder := record_folder(root)):
@@ -65,7 +65,7 @@ def _is_large(root: Path) -> bool:
 
 
 def delete_abandoned() -> None:
-    """Delete the records whose data set is gone, or has not been opened for 30 days."""
+    """Delete the records whose dataset is gone, or has not been opened for 30 days."""
     records = _records()
     # The user may have named a folder that also holds other things.
     for folder in _listed(records, "[0-9a-f]" * 32):

@@ -1,4 +1,4 @@
-"""Decide on the split that a data set declares.
+"""Decide on the split that a dataset declares.
 
 `lists.search` says which sources are followed. split.json and dataset.json take precedence. If other sources disagree,
 nobody trains whom one of them holds out.
@@ -32,7 +32,7 @@ _STRICTEST_FIRST = (TEST, VALIDATION, LEFT_OUT, TRAINING, NOT_TEST)
 UNCHOSEN_FOLDS = Notice(
     NoticeCode.SPLIT_NOT_APPLIED,
     1,
-    "the data set has cross-validation folds, but chooses none, so they do not decide who validates",
+    "the dataset has cross-validation folds, but chooses none, so they do not decide who validates",
     'Set "validationFold" in dataset.json.',
 )
 
@@ -47,8 +47,8 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
 
     Args:
         folder: The cases with their patients.
-        description: The data set's dataset.json.
-        files: The data set's files.
+        description: The dataset's dataset.json.
+        files: The dataset's files.
         of_layout: The splits that were read together with the cases, from their folders, list or table.
     """
     if description.split_from == NO_SPLIT:
@@ -84,7 +84,7 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
 
 
 def with_fault_as_notice(folder: Folder) -> Folder:
-    """Turn the fault of a data set's split into a warning, for a job whose split is already fixed."""
+    """Turn the fault of a dataset's split into a warning, for a job whose split is already fixed."""
     if not folder.split_fault:
         return folder
     _, cause, remedy = folder.split_fault
@@ -255,7 +255,7 @@ def _disagreements(
     if first.contradicted:
         remedy, line = "Keep each case in one list of:", listed(_names(description, [first]))
     names = tuple(folder.cases[position].name for position in sorted(disputed))
-    message = f"the data set puts cases into different splits, and {outcome}"
+    message = f"the dataset puts cases into different splits, and {outcome}"
     yield Notice(NoticeCode.SPLIT_NOT_APPLIED, len(names), message, remedy, names, line)
 
 

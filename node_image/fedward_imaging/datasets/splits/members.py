@@ -1,4 +1,4 @@
-"""Convert a data set's cases into `Candidate` records, which are matched against opt-outs and a job's fixed cases."""
+"""Convert a dataset's cases into `Candidate` records, which are matched against opt-outs and a job's fixed cases."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice
 
 
 def check_consent_in_workbooks(folder: Folder) -> None:
-    """Refuse a data set that uses an Excel table in which a row says that a patient has not consented.
+    """Refuse a dataset that uses an Excel table in which a row says that a patient has not consented.
 
     Text tables, such as CSV, get the same check when the opt-outs are read.
     """

@@ -1,4 +1,4 @@
-"""Collect the warnings of finding, reading and dividing a data set's cases."""
+"""Collect the warnings of finding, reading and dividing a dataset's cases."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["FINDINGS", "Notice", "notices_of", "reading_notices"]
 
 
 def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[Notice]:
-    """Return the warnings about a data set whose cases have been checked. A code can occur more than once."""
+    """Return the warnings about a dataset whose cases have been checked. A code can occur more than once."""
     usable = [each for each in checked if each.is_usable]
     notices = [each for each in folder.notices if not (data.patient_pattern and is_about_folders(each))]
     notices += reading_notices(folder, checked)
@@ -34,7 +34,7 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
 
 
 def reading_notices(folder: Folder, checked: Sequence[Checked[Any]]) -> list[Notice]:
-    """Return the warnings that reading single cases of a data set has given."""
+    """Return the warnings that reading single cases of a dataset has given."""
     usable = [each for each in checked if each.is_usable]
     notices: list[Notice] = []
     for code, (message, remedy) in FINDINGS.items():
@@ -86,12 +86,12 @@ def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) 
     notices = notice_about(
         [each.case.name for each, split, declared in placed if each.is_usable and not split and declared != TEST],
         NoticeCode.CASES_LEFT_OUT,
-        "cases are not used: the data set's split leaves them out, or holds out their patient",
+        "cases are not used: the dataset's split leaves them out, or holds out their patient",
         "If they are test cases, list them as such. Otherwise correct the split.",
         f"listed, but not in the folder: {folder.absent_names[0]}" if folder.absent_names else "",
     )
     if data.validation_fraction and VALIDATION not in splits:
         message = "no usable case is held out, so this site cannot score the model"
-        remedy = "Add a second patient, or list usable validation cases in the data set's split."
+        remedy = "Add a second patient, or list usable validation cases in the dataset's split."
         notices += (Notice(NoticeCode.NO_VALIDATION_CASES, 1, message, remedy),)
     return notices

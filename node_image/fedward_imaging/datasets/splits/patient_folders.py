@@ -1,4 +1,4 @@
-"""Find the level of folders that stand for patients. Level 1 lies directly in the data set's folder."""
+"""Find the level of folders that stand for patients. Level 1 lies directly in the dataset's folder."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)(?
 
 
 def are_parts(names: Sequence[str]) -> bool:
-    """Return whether all folder names look like numbered portions of a data set, such as fold_0 or images_part_1.
+    """Return whether all folder names look like numbered portions of a dataset, such as fold_0 or images_part_1.
 
     Such folders do not stand for patients.
     """

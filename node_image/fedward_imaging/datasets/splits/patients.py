@@ -57,7 +57,7 @@ def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = 
 def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
     """Return each case's patient.
 
-    Two cases get the same patient if the data set declares that, or if the regular expression `pattern` extracts the
+    Two cases get the same patient if the dataset declares that, or if the regular expression `pattern` extracts the
     same patient from their names. Letter case and spaces are ignored. A pattern never divides what the names of
     BraTS, BIDS or Roboflow group.
     """
@@ -91,7 +91,7 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
 
 
 def with_patients(folder: Folder, description: Description) -> Folder:
-    """Return the data set with each case's patient set as dataset.json declares it, by a mapping or a pattern."""
+    """Return the dataset with each case's patient set as dataset.json declares it, by a mapping or a pattern."""
     found = zip(folder.cases + folder.test_cases, declared_patients(folder, description), strict=True)
     cases = tuple(replace(case, patient=patient or case.patient) for case, patient in found)
     return replace(folder, cases=cases[: len(folder.cases)], test_cases=cases[len(folder.cases) :])
@@ -103,7 +103,7 @@ def with_distinct_patients(folder: Folder, source: str) -> Folder:
 
 
 def has_declared_patient(case: Case, folder: Folder, data: Data) -> bool:
-    """Return whether it is known which other cases of the data set belong to the patient of `case`."""
+    """Return whether it is known which other cases of the dataset belong to the patient of `case`."""
     if origin := folder.origins.get(case.name):
         folder, case = origin.folder, origin.case
     return folder.has_distinct_patients or _is_named(case, data.patient_pattern)
@@ -114,7 +114,7 @@ def _is_named(case: Case, pattern: str | None) -> bool:
 
 
 def patient_sources(folder: Folder, data: Data) -> list[str]:
-    """Return the names of the sources, such as dataset.json, that declare a data set's patients; [] if none does."""
+    """Return the names of the sources, such as dataset.json, that declare a dataset's patients; [] if none does."""
     sources = [folder.sources["patients"]] if "patients" in folder.sources else []
     if data.patient_pattern and any(_match(data.patient_pattern, case.name) for case in folder.cases):
         sources.append("data.patientPattern")
@@ -124,7 +124,7 @@ def patient_sources(folder: Folder, data: Data) -> list[str]:
 
 
 def describe_patients(folder: Folder, data: Data) -> str:
-    """Return in words where a data set's patients come from, such as dataset.json or a table.
+    """Return in words where a dataset's patients come from, such as dataset.json or a table.
 
     Roboflow's file names keep a picture's augmented copies together, but do not count as declared patients.
     """

@@ -70,11 +70,11 @@ def settle(
     Warn about folders that look like patients or splits but are not used as such.
 
     Args:
-        folder: the data set's cases with their labels.
-        description: the data set's dataset.json. If it lists the cases, the names of folders are ignored.
+        folder: the dataset's cases with their labels.
+        description: the dataset's dataset.json. If it lists the cases, the names of folders are ignored.
         proposals: the patients and splits that dataset.json and tables state for the cases.
-        grouping: for each case, the folder that stands for its patient in the data set's layout, whatever its name.
-        files: the data set's files, if the caller has listed them.
+        grouping: for each case, the folder that stands for its patient in the dataset's layout, whatever its name.
+        files: the dataset's files, if the caller has listed them.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if those folders may as well be years or centres.

@@ -31,11 +31,11 @@ class _Split(Enum):
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
-    """A case's patient and provisional split while the data set is divided.
+    """A case's patient and provisional split while the dataset is divided.
 
     Attributes:
         is_sound: the case could be read.
-        is_declared_test: the data set itself names it as a test case.
+        is_declared_test: the dataset itself names it as a test case.
     """
 
     patient: str
@@ -45,9 +45,9 @@ class _Entry:
 
 
 def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str]:
-    """Return for each case "training", "validation", or "" if the split that the data set declares omits it.
+    """Return for each case "training", "validation", or "" if the split that the dataset declares omits it.
 
-    If the data set declares no split, patients are ranked by a hash, and the first `data.validationFraction` of them
+    If the dataset declares no split, patients are ranked by a hash, and the first `data.validationFraction` of them
     are held out for validation: unless that is 0, at least one of two or more, and never all. The result is the same on
     every machine, and adding a patient changes the split of at most one other patient.
 
@@ -94,7 +94,7 @@ def split_cases(
 def shared_lots(folder: Folder, data: Data, patients: Sequence[str], groups: Sequence[set[int]]) -> dict[str, str]:
     """Return the patients whose split is drawn together, each with the one whose name stands for all of them.
 
-    Nothing that the data set declares changes: patients are drawn together only if their declared split is the same,
+    Nothing that the dataset declares changes: patients are drawn together only if their declared split is the same,
     and never if all of them are declared.
 
     Args:
@@ -126,7 +126,7 @@ def _draw(entries: Sequence[_Entry], checked: Sequence[Checked[Any]], data: Data
 
 
 def declared_splits(folder: Folder, data: Data) -> list[str | None]:
-    """Return the name of the split that the data set declares for each case.
+    """Return the name of the split that the dataset declares for each case.
 
     The entry is "" for a case that is left out, and None for one whose split each job chooses at random.
 
@@ -148,7 +148,7 @@ def declared_splits(folder: Folder, data: Data) -> list[str | None]:
 def _with_test_patients(folder: Folder, data: Data) -> list[_Entry]:
     """Return each case's patient and declared split, after moving the cases of test patients to the test split.
 
-    A test patient is one who also has a scan among the data set's test cases. Validation cases are not moved.
+    A test patient is one who also has a scan among the dataset's test cases. Validation cases are not moved.
     """
     if folder.split_fault:
         raise RefusedError(*folder.split_fault)
@@ -171,7 +171,7 @@ def _of_test_patients(folder: Folder, data: Data) -> list[int]:
 
 
 def _declared(cases: Sequence[Case], data: Data) -> list[_Entry]:
-    """Return each case's patient, and the split that the data set declares for the case, if any."""
+    """Return each case's patient, and the split that the dataset declares for the case, if any."""
     return [
         _Entry(patient, _Split(case.side), is_declared_test=case.side == TEST)
         for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True)
@@ -189,7 +189,7 @@ def _hold_out(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_En
 def _place_in_fold(entries: Sequence[_Entry], fold: Fold, fraction: float, seed: int) -> list[_Entry]:
     """Test one fold of the patients, and draw the validation from the others.
 
-    The patients whom the data set holds out belong to no fold: its validation cases validate, and its test is left out.
+    The patients whom the dataset holds out belong to no fold: its validation cases validate, and its test is left out.
     """
     reserved = _patients_in(entries, _Split.VALIDATION, _Split.TEST)
     divided = _patients_in(entries, _Split.TRAINING, _Split.UNDECIDED) - reserved
@@ -216,7 +216,7 @@ def _with_validation(entries: Sequence[_Entry], held_out: set[str]) -> list[_Ent
 
 
 def _without_drawn_validation(placed: Sequence[_Entry], declared: Sequence[_Entry]) -> list[_Entry]:
-    """Move the validation cases that were drawn at random to training. Those that the data set declares stay."""
+    """Move the validation cases that were drawn at random to training. Those that the dataset declares stay."""
     tested = _patients_in(placed, _Split.TEST)
 
     def split_of(entry: _Entry, before: _Entry) -> _Split:
@@ -228,7 +228,7 @@ def _without_drawn_validation(placed: Sequence[_Entry], declared: Sequence[_Entr
 
 
 def _reserve_test(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
-    """Assign the test split: the data set's own test cases or, without any, a `fraction` of the patients.
+    """Assign the test split: the dataset's own test cases or, without any, a `fraction` of the patients.
 
     These are taken from the training patients, so that the validation split does not change.
     """
@@ -245,7 +245,7 @@ def _reserve_test(entries: Sequence[_Entry], fraction: float, seed: int) -> list
 def _splits_of_usable_cases(entries: Sequence[_Entry], checked: Sequence[Checked[Any]]) -> list[_Split]:
     """Return each case's final split, leaving out unusable cases and duplicates.
 
-    If the data set's own split lists only the duplicate of a case, the case that is kept takes the duplicate's split.
+    If the dataset's own split lists only the duplicate of a case, the case that is kept takes the duplicate's split.
     """
     by_content = {
         each.content: entry.split

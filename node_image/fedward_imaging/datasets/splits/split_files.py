@@ -27,7 +27,7 @@ def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
 
 
 def with_sides(folder: Folder, description: Description) -> Folder:
-    """Give each case the split that the data set's files declare for it."""
+    """Give each case the split that the dataset's files declare for it."""
     return _follow(folder, description, walk(folder.root or description.folder)[0])
 
 

@@ -1,4 +1,4 @@
-"""Account for the patients of a table where a data set takes its patients' names from another source."""
+"""Account for the patients of a table where a dataset takes its patients' names from another source."""
 
 from __future__ import annotations
 

@@ -283,7 +283,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         splits = {row.line: split_in(table, row, layout.split) for row in rows}
         split = agreed("the split", splits, splits)
     if split and scan.side is not None and split != scan.side:
-        detail = f"{table.title} splits differently in line {rows[0].line} than the data set's other files"
+        detail = f"{table.title} splits differently in line {rows[0].line} than the dataset's other files"
         raise RefusedError(Reason.MALFORMED, detail, "keep one of the two splits")
     return replace(
         scan,

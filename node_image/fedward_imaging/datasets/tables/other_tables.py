@@ -25,12 +25,12 @@ from fedward_protocol.reasons import RefusedError
 
 
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
-    """Read the patients of a segmentation data set from the first table that names most of its scans.
+    """Read the patients of a segmentation dataset from the first table that names most of its scans.
 
     Other tables are not used, because they may serve another purpose.
 
     Returns:
-        The data set with that table and with warnings about other tables, and the assignments of cases to patients
+        The dataset with that table and with warnings about other tables, and the assignments of cases to patients
         that the table gives.
     """
     root = folder.root
@@ -68,7 +68,7 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
 def read_beside_classes(
     folder: Folder, candidates: Candidates, wanted: Wanted, description: Description
 ) -> tuple[Folder, list[Proposal]]:
-    """Read the patients of a classification data set from tables other than its table of classes.
+    """Read the patients of a classification dataset from tables other than its table of classes.
 
     Only labels.csv and the columns that dataset.json names are used. Others that look like patients get a warning.
 
@@ -119,7 +119,7 @@ def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: Re
 
 
 def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
-    """Return the data set with a warning if an unreadable table would have given the cases' patients.
+    """Return the dataset with a warning if an unreadable table would have given the cases' patients.
 
     `names` are the table's column names, and `refused` says why it cannot be read. There is no warning if the cases
     already have that information.
@@ -151,9 +151,9 @@ def _lacking(folder: Folder, description: Description) -> dict[str, str]:
 
 
 def _warn(folder: Folder, reading: Reading) -> Folder:
-    """Return the data set with warnings that the patient column of the table in `reading` is not used.
+    """Return the dataset with warnings that the patient column of the table in `reading` is not used.
 
-    A warning is skipped if the cases already have patients, or if the data set already has that warning.
+    A warning is skipped if the cases already have patients, or if the dataset already has that warning.
     """
     rows = [row for row, case in zip(reading.cases, folder.cases, strict=True) if row.lines and case.classes]
     found = {each.code: each for each in reading.notices} if rows else {}

@@ -1,4 +1,4 @@
-"""Read which subgroups each case belongs to, such as its sex or scanner, from the CSV or Excel tables of a data set."""
+"""Read which subgroups each case belongs to, such as its sex or scanner, from the CSV or Excel tables of a dataset."""
 
 from __future__ import annotations
 
@@ -42,16 +42,16 @@ class Subgroups:
 def read_subgroups(
     root: Path, data: Data, wanted: Mapping[str, Sequence[str]], task: BuiltInTask | None = None
 ) -> Subgroups:
-    """Find the subgroups of a data set's cases. A faulty table gives a warning, and training goes on without it.
+    """Find the subgroups of a dataset's cases. A faulty table gives a warning, and training goes on without it.
 
     Args:
-        root: the data set's folder.
+        root: the dataset's folder.
         data: the job's `data` section.
         wanted: the job's groups, by column.
         task: the job's task; by default the one that `data` implies.
 
     Raises:
-        RefusedError: the data set itself cannot be used.
+        RefusedError: the dataset itself cannot be used.
     """
     sites = pooled_folders(root)
     if not sites:
@@ -89,7 +89,7 @@ def _read_subgroups(root: Path, data: Data, wanted: Mapping[str, Sequence[str]],
 
 
 def column_values(root: Path, folder: Folder, data: Data, column: str) -> dict[str, str]:
-    """Return the values in one column of a data set's tables by case name, without the cases that have none.
+    """Return the values in one column of a dataset's tables by case name, without the cases that have none.
 
     Raises:
         RefusedError: a table with this column is invalid, or contradicts another one.

@@ -31,7 +31,7 @@ from fedward_protocol.text import listed
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """The result of reading a data set's tables: the class, patient and split that they give each scan.
+    """The result of reading a dataset's tables: the class, patient and split that they give each scan.
 
     Attributes:
         cases: the scans in their order, followed by a case for each row that names no scan.
@@ -53,7 +53,7 @@ class Reading:
     proposals: Sequence[Proposal] = ()
 
     def record_in(self, folder: Folder) -> Folder:
-        """Return the data set `folder` with these tables, their warnings and the use of their columns recorded."""
+        """Return the dataset `folder` with these tables, their warnings and the use of their columns recorded."""
         return replace(
             folder,
             table=self.tables[0].path,

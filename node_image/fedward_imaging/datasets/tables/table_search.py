@@ -23,7 +23,7 @@ _MOST_TABLES = 32
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """The tables in a data set's folder that may hold the classes of its scans.
+    """The tables in a dataset's folder that may hold the classes of its scans.
 
     Attributes:
         are_chosen: whether dataset.json or their file name selects the tables, in which case they are used whatever
@@ -67,7 +67,7 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
 
 
 def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
-    """Return a limited number of a data set's table files, those nearest to `root` first, without opt-out lists."""
+    """Return a limited number of a dataset's table files, those nearest to `root` first, without opt-out lists."""
     paths = [path for path in files if path.suffix.lower() in READABLE_ENDINGS and not path.name.startswith("~$")]
     paths = [path for path in paths if not may_be_opt_out_list(path.relative_to(root))]
     return sorted(paths, key=lambda path: len(path.parts))[:_MOST_TABLES]
@@ -113,7 +113,7 @@ def declared_tables(files: Sequence[Path], description: Description, tables: Seq
 
 
 def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
-    """Return the files named like labels.csv that lie least deep in a data set's folder.
+    """Return the files named like labels.csv that lie least deep in a dataset's folder.
 
     Several are accepted only if each belongs to a different split. A workbook such as labels.xlsx is used only if there
     is no such text file.
@@ -129,7 +129,7 @@ def _named(root: Path, files: Sequence[Path], description: Description) -> list[
     topmost = [path for path in readable if len(path.parts) == depth]
     if len(topmost) > 1 and not are_splits(root, topmost):
         cause = "the folder holds several tables of labels"
-        remedy = f"keep one {TABLE}, or give the folder of one data set"
+        remedy = f"keep one {TABLE}, or give the folder of one dataset"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return topmost
 

@@ -33,7 +33,7 @@ def read_sheets(path: Path) -> list[Sheet]:
 
 def read_titled_sheets(path: Path) -> dict[str, Sheet]:
     """Return the visible sheets by their titles."""
-    import openpyxl  # takes longer to import than a small data set to check
+    import openpyxl  # takes longer to import than a small dataset to check
 
     try:
         if not path.is_file():  # opening a pipe would block

@@ -40,7 +40,7 @@ class Unread:
     """A declaration that is not followed.
 
     Attributes:
-        path: The file's path in the data set, which must stay at the site.
+        path: The file's path in the dataset, which must stay at the site.
         cases: The names of the cases that would be used although the file may exclude them.
     """
 
@@ -50,7 +50,7 @@ class Unread:
 
     def error(self, reason: Reason = Reason.MALFORMED) -> ExplainedError:
         """Return the refusal. Only its text for the site names the file."""
-        advice = f"{_REMEDIES[self.kind]}. Then, or if the file does not apply, move it out of the data set"
+        advice = f"{_REMEDIES[self.kind]}. Then, or if the file does not apply, move it out of the dataset"
         return ExplainedError(
             reason,
             f"a file that looks like {self.kind} is not read",
@@ -64,7 +64,7 @@ def find_unread(root: Path, folder: Folder, cases: Sequence[Case], excluded: Col
     """Yield the files, at any depth, that are not read although they may exclude a used case.
 
     Args:
-        root: The data set's folder.
+        root: The dataset's folder.
         folder: What was found in it.
         cases: The cases with their final patients.
         excluded: The names of the cases that no job reads.
@@ -87,7 +87,7 @@ def find_unread(root: Path, folder: Folder, cases: Sequence[Case], excluded: Col
 
 
 def misnamed_description(root: Path) -> Unread | None:
-    """Return a file such as export/dataset.json.txt, if the data set has no dataset.json."""
+    """Return a file such as export/dataset.json.txt, if the dataset has no dataset.json."""
     files, _ = walk(root)
     if any(path.name == DESCRIPTION for path in files):
         return None
@@ -105,7 +105,7 @@ def unread_description_notices(root: Path, files: Sequence[Path], followed: Desc
                 if keys & _further_keys(read_plain_text(suspect.path), followed.document):
                     names.append(relative_path(root, suspect.path))
     message = f"a file that looks like a description has fields that {DESCRIPTION} lacks, and is not read"
-    remedy = f"If it applies, {_REMEDIES[Kind.DESCRIPTION]}. Then move it out of the data set:"
+    remedy = f"If it applies, {_REMEDIES[Kind.DESCRIPTION]}. Then move it out of the dataset:"
     return (Notice(NoticeCode.FIELDS_NOT_APPLIED, len(names), message, remedy, setting=listed(names)),) if names else ()
 
 

@@ -91,7 +91,7 @@ def _with_known_values(checked: Checked[T], known: frozenset[int], doubt: Refuse
     """Mark a case as unusable if its label map has a value that is not `known`, or if there is a `doubt` about all."""
     if checked.problem is not None or checked.values is None or not (doubt or checked.values - known):
         return checked
-    cause = f"a mask holds {_listed(checked.values - known)}, for which the data set has no name"
+    cause = f"a mask holds {_listed(checked.values - known)}, for which the dataset has no name"
     return Checked(checked.case, checked.values, doubt or RefusedError(Reason.LABEL_CONVENTION, cause, _NAME_VALUES))
 
 
@@ -100,7 +100,7 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
     kinds = [each.is_flat for each in found if each.is_usable]
     is_flat = 2 * sum(kinds) > len(kinds)
     odd = "a volume among 2D images" if is_flat else "a 2D image among volumes"
-    problem = RefusedError(Reason.CASE_UNREADABLE, f"a case is {odd}", "move it to a data set of its own")
+    problem = RefusedError(Reason.CASE_UNREADABLE, f"a case is {odd}", "move it to a dataset of its own")
     return [
         each if each.problem or each.is_flat == is_flat else Checked(each.case, each.values, problem) for each in found
     ]
@@ -191,7 +191,7 @@ def _meant_values(found: Sequence[Checked[T]]) -> list[frozenset[int]]:
 
 
 def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]]) -> RefusedError | None:
-    """Return the error if the label maps as a whole contradict the data set's `known` label values; otherwise None.
+    """Return the error if the label maps as a whole contradict the dataset's `known` label values; otherwise None.
 
     `found` has the values of each map. An unknown value in a few maps only makes those cases unusable. A wrong
     convention throughout would silently train an empty or wrong class.
@@ -207,7 +207,7 @@ def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]
             advice = f"if {rival} is the enhancing tumour, set data.format to {other}; else give labels in dataset.json"
     if not detail and 2 * len(strange) > len(found):
         detail = f"{len(strange)} of {len(found)} masks hold {_listed(frozenset().union(*strange))}"
-        detail += ", for which the data set has no name"
+        detail += ", for which the dataset has no name"
     if not detail and found and present <= {0}:
         detail, advice = f"all {len(found)} label maps are empty", "check that they are the right files"
     return RefusedError(Reason.LABEL_CONVENTION, detail, advice) if detail else None

@@ -1,4 +1,4 @@
-"""Let a job read the red, green and blue channels of 2D images that a data set declares as one channel."""
+"""Let a job read the red, green and blue channels of 2D images that a dataset declares as one channel."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def colour_index(channel: str) -> int | None:
 
 
 def with_colours(folder: Folder) -> Folder:
-    """Add red, green and blue channels to each case, if the data set has one channel of 2D image files such as PNG.
+    """Add red, green and blue channels to each case, if the dataset has one channel of 2D image files such as PNG.
 
-    If most images are in colour, these three become the data set's channels.
+    If most images are in colour, these three become the dataset's channels.
     """
     paths = [volume.path for case in folder.cases for volume in case.images.values()]
     if len(folder.channels) != 1 or not paths or any(ending_of(path.name) not in PICTURES for path in paths):

@@ -1,4 +1,4 @@
-"""Convert the values or colours that a case's mask files store into the values of the data set's labels."""
+"""Convert the values or colours that a case's mask files store into the values of the dataset's labels."""
 
 from __future__ import annotations
 
@@ -163,7 +163,7 @@ def is_black_and_white(present: Set[int]) -> bool:
 def _shade_of_only_label(census: Census, declared: int) -> int:
     """Return the pixel value that marks the label in a mask with only one label.
 
-    Such a mask may use 1 or white, although the data set has `declared` another value for the label.
+    Such a mask may use 1 or white, although the dataset has `declared` another value for the label.
     """
     usual = 255 if census.is_painted and declared < VISIBLE else declared
     if census.is_blurred:

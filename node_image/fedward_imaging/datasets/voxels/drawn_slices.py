@@ -1,6 +1,6 @@
-"""Find the slices whose labels are known, in a data set in which only some slices of each scan were annotated.
+"""Find the slices whose labels are known, in a dataset in which only some slices of each scan were annotated.
 
-Such a data set declares `"emptySlices": "undrawn"`. A slice without the organ cannot be told from one that was skipped,
+Such a dataset declares `"emptySlices": "undrawn"`. A slice without the organ cannot be told from one that was skipped,
 yet a model must learn what lies beyond an organ. So the annotator's interval is continued: if every third slice is
 drawn, every third slice beyond the last one counts as background. Organ and background then have about the same
 proportion as in a complete mask, both in training and in the Dice.

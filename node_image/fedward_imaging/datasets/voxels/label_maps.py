@@ -28,7 +28,7 @@ class LabelMap:
     Attributes:
         file: the label image, with one channel of whole numbers.
         legend: the numbers in `file` by label. Where masks overlap, a number stands for several labels.
-        present: the values that occur in the map. One that the data set does not declare is left out if it has so few
+        present: the values that occur in the map. One that the dataset does not declare is left out if it has so few
             voxels that it is probably an accident.
     """
 

@@ -1,4 +1,4 @@
-"""Check only the cases that are new or have changed, and take the others from their data set's record.
+"""Check only the cases that are new or have changed, and take the others from their dataset's record.
 
 A case that cannot be read is never recorded, because the cause may pass. Whatever compares cases is done anew.
 """
@@ -138,7 +138,7 @@ class RecordedCase(Generic[T]):
 def check_changed(
     folder: Folder, channels: Sequence[str], threads: int, measure: Measure[T] | None, progress: Callable[[int], None]
 ) -> list[Checked[T]]:
-    """Check a data set as `checks.check` does. A pool uses the records of its sites.
+    """Check a dataset as `checks.check` does. A pool uses the records of its sites.
 
     `progress` is called with the number of all cases after each one.
     """

@@ -50,7 +50,7 @@ class Scan:
         legend: the values in `labels` by label. Where masks overlap, a value belongs to several labels.
         findings: the codes of the warnings about this case.
         is_turned: `Grid.is_turned` of the first channel's file; set for classification only.
-        slices: the slices whose labels are known, if the data set has undrawn slices. The others have the label
+        slices: the slices whose labels are known, if the dataset has undrawn slices. The others have the label
             `IGNORE`.
         lesion: the place of the lesion, if the case is read for a classifier of lesions and has one.
     """

@@ -55,7 +55,7 @@ def _sharpened(shades: NDArray[Any], known: list[int]) -> NDArray[Any]:
 
     Where areas meet, only their values are candidates. Otherwise a white area on black would get a rim of a grey label.
     """
-    from scipy import ndimage  # slow to load, and few data sets need it
+    from scipy import ndimage  # slow to load, and few datasets need it
 
     cores = (ndimage.minimum_filter(distance(shades, shade) < NEAR, _CORE) for shade in known)
     reaches = [ndimage.maximum_filter(core, _REACH) for core in cores]

@@ -1,4 +1,4 @@
-"""Finish a data set that was imported from an annotation tool.
+"""Finish a dataset that was imported from an annotation tool.
 
 This removes the patients who have opted out, and declares which mask belongs to which picture.
 """

@@ -54,7 +54,7 @@ _EXIF_TURNED = "a picture is turned by its EXIF orientation, which some tools ig
 
 @dataclass(frozen=True, slots=True)
 class _Case:
-    """One annotated picture to import: its source file, and its path (`target`) below the data set's images/ folder.
+    """One annotated picture to import: its source file, and its path (`target`) below the dataset's images/ folder.
 
     Attributes:
         source: the picture's file; None if the picture is embedded in its annotations.
@@ -79,7 +79,7 @@ class _Case:
 def import_annotations(
     export: Export, out: Path | None, report: ImportReport, progress: Progress, line_width: int | None = None
 ) -> None:
-    """Write a data set into a new folder, or without `out` only report what it would hold.
+    """Write a dataset into a new folder, or without `out` only report what it would hold.
 
     The folder may already have opt-outs. `line_width` is in pixels.
 
@@ -88,12 +88,12 @@ def import_annotations(
     """
     if out is not None:
         if out.resolve().is_relative_to(export.root):
-            raise CannotImportError(f"the data set, {out}, lies in the source, {export.root}; give separate folders")
+            raise CannotImportError(f"the dataset, {out}, lies in the source, {export.root}; give separate folders")
         if out.exists() and not is_empty_folder(out):
             raise CannotImportError(f"{out} is not empty; annotations are imported into a new folder")
         out.mkdir(parents=True, exist_ok=True)
     opt_outs = _opt_outs([export.root, out] if out else [export.root], report)
-    # Hidden until it is complete, so that an interrupted import leaves no part of a data set to train on.
+    # Hidden until it is complete, so that an interrupted import leaves no part of a dataset to train on.
     with tempfile.TemporaryDirectory(prefix=".", dir=out) as draft:
         _Import(export, Path(draft), report, line_width).run(opt_outs, progress)
         if out is not None:
@@ -115,7 +115,7 @@ def _opt_outs(folders: Sequence[Path], report: ImportReport) -> list[Line]:
 
 
 class _Import:
-    """Converts one export of an annotation tool into a data set of pictures and masks.
+    """Converts one export of an annotation tool into a dataset of pictures and masks.
 
     The annotation files are read twice, so that only one is in memory at a time: first to collect the labels and the
     pictures' names, and then to paint the masks.
@@ -224,7 +224,7 @@ class _Import:
         return _Case(source, self._target(source, picture), is_renamed, agreement, peers)
 
     def _target(self, path: Path, picture: Picture) -> Path:
-        """Return the path below the data set's images/ folder to which the picture at `path` is copied.
+        """Return the path below the dataset's images/ folder to which the picture at `path` is copied.
 
         The picture keeps its folders, because they may name its patient or split. If they name no split but the
         annotations do, a folder for that split is put in front.
@@ -280,7 +280,7 @@ class _Import:
             self._outlined.add(image)
 
     def _account_for_others(self, used: set[Path]) -> None:
-        """Copy the export's opt-out lists into the new data set, and report the files that are not in `used` as unused.
+        """Copy the export's opt-out lists into the new dataset, and report the files that are not in `used` as unused.
 
         Opt-out lists are copied because they must stay with the pictures. Folders that cannot be opened are reported
         too.
@@ -293,7 +293,7 @@ class _Import:
             if may_be_opt_out_list(relative) or denies_consent:
                 (self._out / relative).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, self._out / relative)
-                self._report.notes.add(str(relative), "opt-outs are copied; from now on, keep them in the data set")
+                self._report.notes.add(str(relative), "opt-outs are copied; from now on, keep them in the dataset")
             elif path not in used:
                 is_picture = ending_of(path.name) in PICTURES
                 why = (

@@ -161,7 +161,7 @@ class _Overlaps:
         """Return each region's Dice, given the numbers of overlapping voxels in `table` (label values, regions).
 
         `inside` has the same shape, and says which label values make up each region. Pass it to try another assignment
-        than the data set's own.
+        than the dataset's own.
         """
         inside = self._inside if inside is None else inside
         total = self._sizes @ inside + self.predicted

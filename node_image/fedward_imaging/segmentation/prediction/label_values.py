@@ -1,4 +1,4 @@
-"""The values of a job's regions in a data set's label maps."""
+"""The values of a job's regions in a dataset's label maps."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 def values_in(folder: Folder, data: Data) -> tuple[LabelValue, ...]:
-    """Return the value that each of the job's regions has in this data set's label maps.
+    """Return the value that each of the job's regions has in this dataset's label maps.
 
     The order is that in which they are written, so a later region covers an earlier one.
 
     Raises:
-        RefusedError: LABEL_CONVENTION if the data set lacks a region's labels.
+        RefusedError: LABEL_CONVENTION if the dataset lacks a region's labels.
     """
     known = set(map(label_name, folder.label_values))
     regions = data.regions or BRATS_REGIONS

@@ -380,7 +380,7 @@ def _refusing_errors() -> Iterator[None]:
 
 
 class JobAudit:
-    """Writes records to the audit log, adding to each the job, attempt and data set that it is about.
+    """Writes records to the audit log, adding to each the job, attempt and dataset that it is about.
 
     Args:
         append: writes one record to the audit log, given its event and facts.

@@ -1,1 +1,1 @@
-"""The privacy budgets: what a release costs, and what each data set has spent."""
+"""The privacy budgets: what a release costs, and what each dataset has spent."""

@@ -1,4 +1,4 @@
-"""The privacy ledger, which adds up the privacy loss (ε) of everything sent to the hub about each data set.
+"""The privacy ledger, which adds up the privacy loss (ε) of everything sent to the hub about each dataset.
 
 A release is one update or one set of noisy scores that leaves the site. To charge it is to record its loss.
 """
@@ -53,7 +53,7 @@ CREATE TABLE IF NOT EXISTS answers (dataset TEXT PRIMARY KEY, total REAL NOT NUL
 """
 """The table for costs of the sparse vector filter that were migrated from version 1 of the ledger.
 
-For each data set it has the sum of the ε spent on that filter's released values, and the sum of their squares.
+For each dataset it has the sum of the ε spent on that filter's released values, and the sum of their squares.
 """
 _SCORES_SCHEMA = """
 CREATE TABLE IF NOT EXISTS scores (
@@ -154,7 +154,7 @@ class SentScores:
 
 @dataclass(frozen=True, slots=True)
 class _Group:
-    """Data sets that have the same patients, and therefore share their privacy loss.
+    """Datasets that have the same patients, and therefore share their privacy loss.
 
     A new loss is recorded under the name `dataset`. The losses recorded under `others` are added to its total.
     """
@@ -168,7 +168,7 @@ class _Group:
 
 
 class Ledger:
-    """The privacy loss of each data set over all jobs, in an SQLite file that threads and processes may share."""
+    """The privacy loss of each dataset over all jobs, in an SQLite file that threads and processes may share."""
 
     def __init__(self, path: Path) -> None:
         """Open, create or migrate the ledger, in one transaction.
@@ -198,13 +198,13 @@ class Ledger:
         """Record the privacy cost of an update before it leaves the site. The record is on disk when this returns.
 
         Args:
-            dataset: the data set's name in the site's policy.
+            dataset: the dataset's name in the site's policy.
             release: identifies the update. Recording the same one again adds nothing.
             cost: None if no filter gives a guarantee.
-            budget: the data set's budget, if it has one.
+            budget: the dataset's budget, if it has one.
 
         Returns:
-            The ε of all the data set's updates together; None if one of them had no guarantee.
+            The ε of all the dataset's updates together; None if one of them had no guarantee.
 
         Raises:
             RefusedError: BUDGET_SPENT, and nothing is written; FILTER_FAILED or STORAGE_FULL.
@@ -220,17 +220,17 @@ class Ledger:
         A trainer that has lost its state repeats a round with other noise. The loss of such a second update is added.
 
         Args:
-            dataset: the data set's name in the site's policy. The ε of the gateway's filters is counted separately.
+            dataset: the dataset's name in the site's policy. The ε of the gateway's filters is counted separately.
             update: the job's uid, the round and the digest; the same update is charged once.
             epsilon: the job's ε up to this round; 0 if the trainer reports none.
             delta: the job's δ up to this round; 0 if the trainer reports none.
-            budget: the data set's budget, if it has one.
+            budget: the dataset's budget, if it has one.
 
         Returns:
-            A patient's ε over all jobs on the data set.
+            A patient's ε over all jobs on the dataset.
 
         Raises:
-            RefusedError: the data set's privacy budget would be exceeded, or the ledger cannot be written.
+            RefusedError: the dataset's privacy budget would be exceeded, or the ledger cannot be written.
         """
         with self._transaction() as connection:
             return _charge_reported(connection, _Group(dataset), update, epsilon, delta, budget)
@@ -239,7 +239,7 @@ class Ledger:
         """Set aside what a job plans to spend of the patients' budget, until the job ends or its token expires.
 
         A job that holds a reservation keeps it. So that running jobs go on, one that began to send without any, under
-        an earlier release or before the data set had a budget, is not refused here either.
+        an earlier release or before the dataset had a budget, is not refused here either.
 
         Args:
             planned: the loss of the whole job, including what it has spent already.
@@ -284,13 +284,13 @@ class Ledger:
         round_cost: float | None = None,
         later_rounds: int = 0,
     ) -> tuple[float | None, float]:
-        """Record an update's privacy loss before it leaves the site, and check it against the data set's two budgets.
+        """Record an update's privacy loss before it leaves the site, and check it against the dataset's two budgets.
 
         One budget limits the ε from the gateway's filters (see `charge`), and the other the ε for one patient that
         trainers report (see `charge_reported`). If one budget refuses the update, neither is spent.
 
         Args:
-            token: names job, data set and budgets.
+            token: names job, dataset and budgets.
             digest: the digest of the trainer's update.
             released: digest of the filtered update.
             cost: the privacy cost of the filtered update; None if no filter gives a guarantee.
@@ -299,7 +299,7 @@ class Ledger:
             later_rounds: the number of rounds that follow. Their `cost` is reserved, as `reserve` does for patients.
 
         Returns:
-            The data set's total ε from the filters (None if an update had no such ε), and its total ε for one patient.
+            The dataset's total ε from the filters (None if an update had no such ε), and its total ε for one patient.
         """
         update = (token.job.uid, round_number, digest)
         release = _release_id(token.job.uid, token.attempt, round_number, digest, released)
@@ -323,7 +323,7 @@ class Ledger:
         The ε of all the job's evaluations is spent at once, with its first scores.
 
         Args:
-            token: names job, data set and budget.
+            token: names job, dataset and budget.
             noise: the job's `evaluation.noise`, with the ε and δ of all its scores.
             model: digest of the evaluated model.
             drawn: the serialised scores, with newly drawn noise.
@@ -334,7 +334,7 @@ class Ledger:
             job has already sent as many evaluations as that ε covers.
 
         Raises:
-            RefusedError: the data set's privacy budget would be exceeded, or the ledger cannot be written.
+            RefusedError: the dataset's privacy budget would be exceeded, or the ledger cannot be written.
         """
         with self._transaction() as connection:
             query = "SELECT model, released FROM scores WHERE (plan, is_test) = (?, ?)"
@@ -388,15 +388,15 @@ class Ledger:
                 connection.execute("INSERT OR REPLACE INTO notes VALUES (?, ?)", (name, json.dumps(value)))
 
     def spent(self, dataset: str, delta: float = DEFAULT_DELTA, same_patients: Sequence[str] = ()) -> float | None:
-        """Return the total ε of a data set's updates from the gateway's filters; None if one had no guarantee.
+        """Return the total ε of a dataset's updates from the gateway's filters; None if one had no guarantee.
 
-        The updates of the data sets in `same_patients` count too.
+        The updates of the datasets in `same_patients` count too.
         """
         with self._transaction() as connection:
             return _spent(connection, _Group(dataset, same_patients), delta)
 
     def reported(self, dataset: str, same_patients: Sequence[str] = (), budget: PatientBudget | None = None) -> float:
-        """Return the ε that all jobs on a data set have cost one patient; 0 if nothing is recorded.
+        """Return the ε that all jobs on a dataset have cost one patient; 0 if nothing is recorded.
 
         It comes from the noisy scores that were sent, and from the losses that trainers reported for their training.
         It holds at the δ of `budget`, or else at the sum of the jobs' δ.
@@ -404,11 +404,11 @@ class Ledger:
         return compose(self.job_losses(dataset, same_patients).values(), budget)[0]
 
     def reported_delta(self, dataset: str) -> float:
-        """Return the δ of differential privacy that all jobs on a data set together have cost one patient."""
+        """Return the δ of differential privacy that all jobs on a dataset together have cost one patient."""
         return compose(self.job_losses(dataset).values())[1]
 
     def patient_loss(self, token: JobToken) -> tuple[float, float]:
-        """Return the (ε, δ) that all jobs have cost one patient of the token's data set, as its budget counts them."""
+        """Return the (ε, δ) that all jobs have cost one patient of the token's dataset, as its budget counts them."""
         return compose(self.job_losses(token.dataset, token.same_patients).values(), token.patient_budget)
 
     def job_losses(self, dataset: str, same_patients: Sequence[str] = ()) -> dict[str, JobLoss]:
@@ -427,7 +427,7 @@ class Ledger:
             return _has_unbounded_updates(connection, _Group(dataset, same_patients))
 
     def datasets(self) -> list[str]:
-        """Return the names of the data sets for which the ledger has any update or noisy scores."""
+        """Return the names of the datasets for which the ledger has any update or noisy scores."""
         query = "SELECT dataset FROM release UNION SELECT dataset FROM scores ORDER BY dataset"
         with self._transaction() as connection:
             return [name for (name,) in connection.execute(query)]
@@ -477,7 +477,7 @@ class Ledger:
 
 
 def _select(connection: sqlite3.Connection, query: str, group: _Group) -> Iterator[Any]:
-    """Run an SQL query once for each data set in `group`, with its name as the parameter, and yield all rows."""
+    """Run an SQL query once for each dataset in `group`, with its name as the parameter, and yield all rows."""
     for dataset in sorted({group.dataset, *group.others}):
         yield from connection.execute(query, (dataset,))
 

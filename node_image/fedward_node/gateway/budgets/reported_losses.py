@@ -74,6 +74,6 @@ class _Series:
         """Return whether a newly reported `epsilon` shows that the program's accountant has started again from zero.
 
         That is assumed if it is nearer to the first ε of the series than to the highest. A slight fall is no restart:
-        it occurs when noise is calibrated again for a data set that has grown.
+        it occurs when noise is calibrated again for a dataset that has grown.
         """
         return epsilon < (self.first + self.epsilon) / 2

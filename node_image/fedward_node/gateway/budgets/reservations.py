@@ -1,4 +1,4 @@
-"""Check a job against the data set's `patientBudget` when its trainer connects, before it has spent anything."""
+"""Check a job against the dataset's `patientBudget` when its trainer connects, before it has spent anything."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 
 def reserve_budget(ledger: Ledger, token: JobToken, plan: Plan, hello: pb.Hello) -> None:
-    """Reserve all that a job plans to spend of the patients' budget, if the data set has one.
+    """Reserve all that a job plans to spend of the patients' budget, if the dataset has one.
 
     Raises:
         RefusedError: BUDGET_SPENT; PATIENTS_UNDECLARED, unless the job has sent something already; MALFORMED.

@@ -1,4 +1,4 @@
-"""What each data set has spent of its privacy budgets, for the gateway's metrics."""
+"""What each dataset has spent of its privacy budgets, for the gateway's metrics."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _BY_DATASET = TypeAdapter(dict[str, Budgets])
 
 
 class Spending:
-    """Exports each data set's spent ε and its budgets to Prometheus, reading the ledger at each scrape.
+    """Exports each dataset's spent ε and its budgets to Prometheus, reading the ledger at each scrape.
 
-    Computing the ε needs the budget's δ and the data sets that share the budget, which only job tokens carry. Those of
+    Computing the ε needs the budget's δ and the datasets that share the budget, which only job tokens carry. Those of
     the latest token are stored in a file, so that the metrics stay the same after a restart. The file enforces nothing,
     so it is no error if it is lost or cannot be written.
     """
@@ -34,7 +34,7 @@ class Spending:
         metrics.watch_ledger(self._show)
 
     def remember(self, token: JobToken) -> None:
-        """Store the token's budgets for its data set and for all data sets in `same_patients`."""
+        """Store the token's budgets for its dataset and for all datasets in `same_patients`."""
         group = {token.dataset, *token.same_patients}
         budgets = dict(self._budgets)  # a scrape may be reading it
         for dataset in group:

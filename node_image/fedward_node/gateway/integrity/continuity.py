@@ -145,13 +145,13 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
 
 
 def count_rounds(sent: Sequence[SentUpdate | SentScores]) -> Counter[str]:
-    """Count for each data set the rounds in which `sent` has an update. A job's noisy scores count as one round."""
+    """Count for each dataset the rounds in which `sent` has an update. A job's noisy scores count as one round."""
     rounds = {(each.dataset, each.job, each.round if isinstance(each, SentUpdate) else None) for each in sent}
     return Counter(dataset for dataset, _, _ in rounds)
 
 
 def count_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> int:
-    """Return how many rounds the audit log records as sent and the ledger lacks, and log them by data set."""
+    """Return how many rounds the audit log records as sent and the ledger lacks, and log them by dataset."""
     missing = count_rounds(find_uncharged(ledger, records))
     for dataset, count in missing.items():
         _log.error(

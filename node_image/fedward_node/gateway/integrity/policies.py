@@ -1,4 +1,4 @@
-"""Record each change of the site's policy, and keep a renamed data set from getting a new privacy budget."""
+"""Record each change of the site's policy, and keep a renamed dataset from getting a new privacy budget."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 
 class Policies:
-    """Stores the site's latest policy, and the order in which data sets were added to it.
+    """Stores the site's latest policy, and the order in which datasets were added to it.
 
-    A privacy budget belongs to a data set's name. If a name is removed after it has spent some budget, any data set
-    that was added later may be the same one, renamed. Jobs under a budget cannot use these later data sets until an
+    A privacy budget belongs to a dataset's name. If a name is removed after it has spent some budget, any dataset
+    that was added later may be the same one, renamed. Jobs under a budget cannot use these later datasets until an
     administrator has stated whether that is so.
     """
 
@@ -47,14 +47,14 @@ class Policies:
             write_file(self._path, json.dumps(facts))
 
     def offered(self) -> set[str] | None:
-        """Return the names of the policy's data sets; None if no policy was recorded."""
+        """Return the names of the policy's datasets; None if no policy was recorded."""
         facts = self.last()
         return None if facts is None else _datasets(facts)
 
     def removed(self) -> dict[str, list[str]]:
-        """Map each data set that left the policy after spending privacy budget to the data sets added after it.
+        """Map each dataset that left the policy after spending privacy budget to the datasets added after it.
 
-        Any of those could be the removed data set under a new name. A data set is no longer listed once an
+        Any of those could be the removed dataset under a new name. A dataset is no longer listed once an
         administrator has stated its new name, or that it has none.
         """
         offered, order = self.offered(), self._order()
@@ -65,35 +65,35 @@ class Policies:
         return {name: others for name, others in later.items() if others}
 
     def check(self, token: JobToken) -> None:
-        """Refuse a job if its data set may be a renamed one whose spent privacy budget has not been carried over.
+        """Refuse a job if its dataset may be a renamed one whose spent privacy budget has not been carried over.
 
-        A job whose data set is not in the recorded policy yet is refused too.
+        A job whose dataset is not in the recorded policy yet is refused too.
 
         Raises:
             RefusedError: AUDIT_FAILED, after which a trainer tries again.
         """
         offered = self.offered()
         if offered is not None and token.dataset not in offered:
-            raise RefusedError(Reason.AUDIT_FAILED, f"no recorded policy has the data set {token.dataset} yet")
+            raise RefusedError(Reason.AUDIT_FAILED, f"no recorded policy has the dataset {token.dataset} yet")
         if doubt := self.doubt_about({token.dataset, *token.same_patients}):
             raise RefusedError(Reason.AUDIT_FAILED, doubt)
 
     def doubt_about(self, datasets: set[str]) -> str | None:
-        """Explain that one of these data sets may have spent budget under an earlier name; None if none may."""
+        """Explain that one of these datasets may have spent budget under an earlier name; None if none may."""
         for name, others in self.removed().items():
             if datasets.intersection(others):
                 return explain_removal(name, others)
         return None
 
     def remember(self, names: Iterable[str]) -> None:
-        """Record data set names that only a lost ledger knew, as if they had been added before all current data sets.
+        """Record dataset names that only a lost ledger knew, as if they had been added before all current datasets.
 
-        Any current data set is then treated as possibly being one of them under a new name.
+        Any current dataset is then treated as possibly being one of them under a new name.
         """
         self._ledger.set_note(Note.DATASETS, dict.fromkeys(names, 0) | self._order())
 
     def settle(self, name: str, successor: str | None) -> None:
-        """Resolve a data set's removal from the policy: add its spent privacy budget to its new name, `successor`.
+        """Resolve a dataset's removal from the policy: add its spent privacy budget to its new name, `successor`.
 
         A `successor` of None states that the site no longer offers these patients under any name.
         """
@@ -108,7 +108,7 @@ class Policies:
 def charge_missing(state: Path, logs: Sequence[Path]) -> dict[str, JsonValue]:
     """Add to the privacy ledger what these audit logs record as sent and the ledger lacks.
 
-    Return the number of added rounds for each data set.
+    Return the number of added rounds for each dataset.
     """
     ledger = Ledger(state / "ledger.db")
     missing = find_uncharged(ledger, chain.from_iterable(map(sealed_records, logs)))
@@ -119,7 +119,7 @@ def charge_missing(state: Path, logs: Sequence[Path]) -> dict[str, JsonValue]:
 
 def explain_removal(name: str, others: Iterable[str]) -> str:
     return (
-        f"the data set {name} has left the policy, and its spent budget may belong to {' or '.join(others)}; "
+        f"the dataset {name} has left the policy, and its spent budget may belong to {' or '.join(others)}; "
         f"their jobs under a budget wait for {SETTLE} with --renamed {name}=NAME or --retired {name}"
     )
 

@@ -212,7 +212,7 @@ class NoisyReleases:
             leaving.metrics[name].CopyFrom(pb.MeanMetric(sum=value * count, count=count))
 
     async def spent_by_patients(self, token: JobToken) -> float:
-        """Return the ε that all jobs together have cost one patient of the data set that the job token names."""
+        """Return the ε that all jobs together have cost one patient of the dataset that the job token names."""
         epsilon, _ = await self.patient_loss(token)
         return epsilon
 

@@ -84,7 +84,7 @@ class CohortStore:
         return datetime.fromtimestamp(self._path(job, "job").stat().st_mtime, UTC)
 
     def find(self, query: NameQuery) -> dict[str, Person]:
-        """Return whom a name means in each data set. The cohorts of all jobs on a data set are searched together."""
+        """Return whom a name means in each dataset. The cohorts of all jobs on a dataset are searched together."""
         records = self.records()
         found = {}
         for dataset in {record.dataset for record in records}:

@@ -13,7 +13,7 @@ from fedward_protocol.files import write_file
 
 @dataclass(frozen=True, slots=True)
 class LostCohort:
-    """What the audit log has last recorded about a cohort: the job's name, its data set and the cohort's digest."""
+    """What the audit log has last recorded about a cohort: the job's name, its dataset and the cohort's digest."""
 
     job: str
     dataset: str

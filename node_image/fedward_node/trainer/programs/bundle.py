@@ -72,7 +72,7 @@ def main() -> None:
     network, trainer, evaluator = bundle.network(), bundle.trainer, bundle.evaluator
     cases = _cases(trainer)
     if not cases:
-        raise RefusedError(Reason.DATASET_EMPTY, "the bundle finds no training case in the data set's folder")
+        raise RefusedError(Reason.DATASET_EMPTY, "the bundle finds no training case in the dataset's folder")
     federation = fedward.connect(network, training_cases=cases, validation_cases=_cases(evaluator) if evaluator else 0)
     rounds = Rounds(bundle, network)
     for task in federation:
@@ -107,7 +107,7 @@ class Bundle:
         shutil.rmtree(folder, ignore_errors=True)
         for key, text in files.items():
             if key.endswith(".json") and is_case_list(text):
-                raise self._refused(f"{key} lists cases; move it from the ConfigMap to the data sets' folders")
+                raise self._refused(f"{key} lists cases; move it from the ConfigMap to the datasets' folders")
             path = folder / path_in_bundle(key)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, "utf-8")
@@ -137,7 +137,7 @@ class Bundle:
         if not self._trainer:
             raise self._refused("configs/train describes no trainer, that is, no Ignite engine")
         if "dataset_dir" not in self.config:
-            raise self._refused("configs/train has no dataset_dir, the key that is set to the data set's folder")
+            raise self._refused("configs/train has no dataset_dir, the key that is set to the dataset's folder")
 
     def check(self, metric: str = "") -> None:
         """Check, without data, that all parts of the trainer and the evaluator exist and take their arguments.
@@ -189,7 +189,7 @@ class Bundle:
         """Build the trainer and the evaluator on a site's data.
 
         Args:
-            data: the data set's folder.
+            data: the dataset's folder.
             epochs: the number of epochs in the whole job, which the bundle's learning-rate schedules then use.
             job: if given, the bundle's cases follow the hospital's declarations and this job's cohort.
 
@@ -216,7 +216,7 @@ class Bundle:
         self.config.update({name: value for name, value in settings.items() if name in self.config})
         lists = CaseLists(self.config, self._trainer, self._evaluator)
         try:
-            # A statement may set the seed with which the cases are divided, or may build a data set.
+            # A statement may set the seed with which the cases are divided, or may build a dataset.
             statements = self._preparations()
             for key in itertools.takewhile(lambda key: not lists.are_used_by(key), statements):
                 self.config.get_parsed_content(key)
@@ -302,7 +302,7 @@ class Bundle:
         if is_gpu_out_of_memory(error):
             return gpu_out_of_memory()
         if isinstance(cause, FileNotFoundError) and self._missing:
-            text = f"put {' and '.join(self._missing)} into the data set's folder"
+            text = f"put {' and '.join(self._missing)} into the dataset's folder"
         elif not has_data or isinstance(cause, ImportError | NameError):
             text += f": {cause}"
         return self._refused(place + text + ("; the site's log has the details" if has_data else ""))
@@ -424,7 +424,7 @@ def _follow(engine: Engine, task: fedward.Task, stage: str, loss: float = math.n
 
 
 def _cases(engine: Any) -> int:
-    """Count an engine's cases; an iterable data set has no length, so its steps are counted instead."""
+    """Count an engine's cases; an iterable dataset has no length, so its steps are counted instead."""
     try:
         return len(engine.data_loader.dataset)
     except (AttributeError, TypeError):

@@ -28,9 +28,9 @@ _log = logging.getLogger(__name__)
 
 
 class CaseLists:
-    """The lists of training and validation cases in a bundle's configuration: the `data` argument of its data sets.
+    """The lists of training and validation cases in a bundle's configuration: the `data` argument of its datasets.
 
-    The constructor moves both lists to configuration keys of their own, so that they can be replaced before a data set
+    The constructor moves both lists to configuration keys of their own, so that they can be replaced before a dataset
     reads any scan.
 
     Args:
@@ -75,7 +75,7 @@ class CaseLists:
             found = {"validation": found.get("validation", [])}
         cases = [case for each in found.values() for case in each]
         if not cases:
-            raise RefusedError(Reason.DATASET_EMPTY, "the bundle finds no case in the data set's folder")
+            raise RefusedError(Reason.DATASET_EMPTY, "the bundle finds no case in the dataset's folder")
         proposed = [part for part, each in found.items() for _ in each]
         split = by_part(cases, _without_repeats(cases, proposed, place(cases, None, job, proposed).parts))
         # An external site builds the trainer too, but never runs it.
@@ -93,7 +93,7 @@ class CaseLists:
         This check is needed only if `follow_declarations` could not replace the bundle's lists of cases.
 
         Raises:
-            RefusedError: DATASET_UNREADABLE if a data set has a case that the hospital holds out.
+            RefusedError: DATASET_UNREADABLE if a dataset has a case that the hospital holds out.
         """
         declarations = self._not_applied
         if declarations is None or not declarations.restricts_cases():
@@ -106,14 +106,14 @@ class CaseLists:
             raise RefusedError(
                 Reason.DATASET_UNREADABLE,
                 "the bundle would use cases that the hospital holds out for tests or has set aside",
-                "give its data sets their lists of files as the argument data, so that Fedward can remove these cases",
+                "give its datasets their lists of files as the argument data, so that Fedward can remove these cases",
             )
         if not all(found):
             _log.warning("the bundle does not show its files, so the hospital's split and setAside may not hold")
 
 
 def _cases_in(dataset: Any) -> list[Any]:
-    """Return the entries of a MONAI data set without loading them; `[None]` if they cannot be listed."""
+    """Return the entries of a MONAI dataset without loading them; `[None]` if they cannot be listed."""
     if isinstance(dataset, list | tuple):
         return list(dataset)
     return _cases_in(dataset.data) if isinstance(dataset, Dataset) else [None]
@@ -147,7 +147,7 @@ def _referred(config: ConfigParser, key: str) -> tuple[str, Any]:
 
 
 def _check_no_opt_outs(declarations: Declarations) -> None:
-    """Raise an error if a patient in the data set may have opted out.
+    """Raise an error if a patient in the dataset may have opted out.
 
     This is for a bundle whose own code finds its cases, so that Fedward cannot remove that patient's cases from them.
     """

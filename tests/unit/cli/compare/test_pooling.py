@@ -240,7 +240,7 @@ def test_what_cannot_be_pooled_is_refused(tmp_path):
         (pool, {"north": tmp_path / "nowhere"}, SPLITS, "missing or empty"),
         (tmp_path / "second", {"north": pool}, SPLITS, "is a pool"),
         (other, {"north": north}, SPLITS, "holds other files"),
-        (north / "pool", {"north": north}, SPLITS, "lies in the data set"),
+        (north / "pool", {"north": north}, SPLITS, "lies in the dataset"),
     ]:
         with pytest.raises(InputError, match=cause):
             write_pool(out, sites, Selection(), splits)

@@ -207,7 +207,7 @@ def test_a_damaged_case_is_left_out_and_named(tmp_path):
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("split source source/out", "inside the data set"),
+        ("split source source/out", "inside the dataset"),
         ("split source .", "nothing is overwritten"),
         ("split source out --sites 7", "there are 6"),
         ("split source out --sites 3 --shares 1,2", "2 numbers for 3 sites"),

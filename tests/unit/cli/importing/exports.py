@@ -1,4 +1,4 @@
-"""Small exports, and the data set as training reads it."""
+"""Small exports, and the dataset as training reads it."""
 
 import nibabel
 import numpy as np
@@ -65,5 +65,5 @@ def contents(folder):
 
 
 def draw(path, mask):
-    """Change a file of the data set, as a person would in an editor."""
+    """Change a file of the dataset, as a person would in an editor."""
     nibabel.save(nibabel.Nifti1Image(mask.astype("u1"), AFFINE), path)

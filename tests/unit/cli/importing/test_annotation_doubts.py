@@ -33,7 +33,7 @@ def export(tmp_path):
 
 
 def result(export, *options):
-    """Import, and return the exit code, the output and the pictures that the data set has masks for."""
+    """Import, and return the exit code, the output and the pictures that the dataset has masks for."""
     out = export.with_name("out")
     code, text = data("import", export, out, *options)
     cases = find_cases(out).cases if any(out.glob("*")) else ()

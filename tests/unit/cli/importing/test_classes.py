@@ -1,4 +1,4 @@
-"""A hospital's table is joined to the imported studies, and nothing else of it reaches the data set."""
+"""A hospital's table is joined to the imported studies, and nothing else of it reaches the dataset."""
 
 import shutil
 

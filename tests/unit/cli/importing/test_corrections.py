@@ -1,4 +1,4 @@
-"""What a message asks to export, unpack or write differently imports into the same data set once that is done.
+"""What a message asks to export, unpack or write differently imports into the same dataset once that is done.
 
 All faults of a table lie in one export, because each import starts worker processes.
 """
@@ -294,7 +294,7 @@ def test_pictures_import_as_their_own_data_set_with_a_seg_and_distinct_uids(run,
     [image] = write_series(source, voxels(1)[..., 1], modality="DX", SeriesDescription="front")
     [side] = write_series(source, voxels(2)[..., 1], modality="DX", SeriesDescription="side", **same_study([image]))
     both = "channels: {front: {description: front}, side: {description: side}}"
-    assert "import each as its own data set" in run(rules=both, code=1)
+    assert "import each as its own dataset" in run(rules=both, code=1)
 
     placed = copy.deepcopy(image)
     placed.update({"ImagePositionPatient": [0, 0, 0], "ImageOrientationPatient": [1, 0, 0, 0, 1, 0]})

@@ -1,4 +1,4 @@
-"""A later import never undoes what a person has done to the data set."""
+"""A later import never undoes what a person has done to the dataset."""
 
 import csv
 import json

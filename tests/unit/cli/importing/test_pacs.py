@@ -309,7 +309,7 @@ def test_only_a_data_set_of_an_earlier_release_is_continued_with_a_password_over
     state, rules = f"--state={tmp_path / 'kept'}", f"--rules={tmp_path / 'rules.yaml'}"
     if version:
         import_with(version, source, out, tmp_path / "kept", rules)
-    run(state, rules, "--workers=1")  # an import of this release does not make it a new data set
+    run(state, rules, "--workers=1")  # an import of this release does not make it a new dataset
 
     for options, is_redirected in (([], False), ([], True), (["--dry-run"], False)):
         text, has_arrived = import_over_http(state, *options, is_redirected=is_redirected)

@@ -120,7 +120,7 @@ def test_a_crash_costs_only_its_task():
     [
         ("export/out", "state", "lies in the source"),
         ("out", "export/state", "lies in the source"),
-        ("out", "out/state", "lies in the data set"),
+        ("out", "out/state", "lies in the dataset"),
         ("used", "state", "neither empty"),
     ],
 )

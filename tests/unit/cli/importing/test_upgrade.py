@@ -1,4 +1,4 @@
-"""A data set and a state that an earlier release wrote."""
+"""A dataset and a state that an earlier release wrote."""
 
 import subprocess
 

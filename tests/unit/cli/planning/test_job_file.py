@@ -1,4 +1,4 @@
-"""Reading jobs: from files, programs, bundles and data sets; and the errors that a user sees."""
+"""Reading jobs: from files, programs, bundles and datasets; and the errors that a user sees."""
 
 import json
 from pathlib import Path

@@ -81,7 +81,7 @@ def test_the_job_and_the_policy_together_protect_what_leaves():
     assert ("noise of 10" in update.protection, update.how_often) == (True, "30 times, at most 70")
     assert ("up to 3 means" in scores.what, "10 or more patients" in scores.protection) == (True, True)
     # The table in docs/reference/privacy-methods.md rounds it to 4.9 for this noise and 30 rounds.
-    assert dict(found.facts)["Privacy loss"].startswith("for the whole data set ε = 4.87, δ = 1e-05 ")
+    assert dict(found.facts)["Privacy loss"].startswith("for the whole dataset ε = 4.87, δ = 1e-05 ")
     assert "minCases: 10, evaluation: {maxMetrics: 3," in dict(found.facts)["Your rules"]
     assert "3 of your budget of 8 is left" in dict(found.facts)["Privacy loss"]
     assert any("may not fit your budget;" in each for each in found.warnings)

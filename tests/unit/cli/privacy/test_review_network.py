@@ -12,7 +12,7 @@ from fedward_cli.study.subject import of_site_job
 
 CLOSED = {"type": "Isolated", "status": "True", "reason": "NoOpenPolicy", "message": "no policy"}
 ACCEPTED = {"type": "Isolated", "status": "False", "reason": "NetworkPolicyAccepted", "message": "allow-dns"}
-PROMISES = ("your gateway limits", "Random noise limits", "do not leave", "for the whole data set ε")
+PROMISES = ("your gateway limits", "Random noise limits", "do not leave", "for the whole dataset ε")
 
 
 @pytest.fixture(autouse=True)

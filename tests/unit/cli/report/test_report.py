@@ -189,7 +189,7 @@ def test_epsilon_is_rated(tmp_path):
     )
     text = Page(runs.write(tmp_path, runs.result(sites=sites))).text
     assert "ε is too large to protect anyone" in text
-    assert "1.9 Differential privacy of the whole data set, ε = 1.93, δ = 1e-05" in text
+    assert "1.9 Differential privacy of the whole dataset, ε = 1.93, δ = 1e-05" in text
     assert "No update left this" in text
 
 

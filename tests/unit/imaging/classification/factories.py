@@ -1,4 +1,4 @@
-"""Plans, features and small data sets for classification."""
+"""Plans, features and small datasets for classification."""
 
 import numpy as np
 import pytest

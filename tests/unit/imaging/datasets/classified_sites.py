@@ -1,4 +1,4 @@
-"""Small data sets for classification."""
+"""Small datasets for classification."""
 
 import zlib
 

@@ -1,4 +1,4 @@
-"""Pictures of patients who look alike, and data sets that hold some of them twice."""
+"""Pictures of patients who look alike, and datasets that hold some of them twice."""
 
 import io
 import json
@@ -27,7 +27,7 @@ def compressed(picture):
 
 
 def write_pictures(root, pictures, classes=None, **description):
-    """Write a data set of pictures by name. Their diagnosis alternates, unless `classes` gives it."""
+    """Write a dataset of pictures by name. Their diagnosis alternates, unless `classes` gives it."""
     (root / "images").mkdir(parents=True, exist_ok=True)
     rows = ["image,diagnosis"]
     for name, picture in pictures.items():

@@ -1,4 +1,4 @@
-"""Small data sets in which every case has other voxels."""
+"""Small datasets in which every case has other voxels."""
 
 import json
 import zlib

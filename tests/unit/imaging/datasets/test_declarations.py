@@ -1,4 +1,4 @@
-"""What a data set declares, its patients and its split."""
+"""What a dataset declares, its patients and its split."""
 
 import json
 import shutil

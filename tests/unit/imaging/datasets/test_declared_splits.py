@@ -57,7 +57,7 @@ def put(root, files):
 
 
 def read(root, files, targets=None):
-    """Add files to a data set, and return the splits of its cases and the number of warnings about them."""
+    """Add files to a dataset, and return the splits of its cases and the number of warnings about them."""
     put(root, files)
     dataset = open_dataset(root, Selection.for_check(targets=targets))
     assert not list(dataset.unread_declarations())

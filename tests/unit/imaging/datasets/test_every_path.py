@@ -1,4 +1,4 @@
-"""What a hospital declares holds on every path into its data set."""
+"""What a hospital declares holds on every path into its dataset."""
 
 import json
 import shutil

@@ -1,4 +1,4 @@
-"""What the values and colours of label maps mean is decided once for a data set."""
+"""What the values and colours of label maps mean is decided once for a dataset."""
 
 import json
 

@@ -63,7 +63,7 @@ def pictures(tmp_path):
 
 @pytest.fixture
 def masks(tmp_path):
-    """A data set whose files keep their size when they change."""
+    """A dataset whose files keep their size when they change."""
     for number in range(CASES):
         draw(tmp_path / f"lesions/images/c{number}.bmp", number, (32, 32, 3))
         draw_mask(tmp_path / f"lesions/masks/c{number}.bmp", 10 + number)
@@ -71,7 +71,7 @@ def masks(tmp_path):
 
 
 def check(root, **settings):
-    """Survey a data set as a new process would. Return the result, and the pictures that were opened."""
+    """Survey a dataset as a new process would. Return the result, and the pictures that were opened."""
     record_in_memory.cache_clear()
     with opened_pictures() as opened:
         return survey(root, any_task=True, **settings), opened

@@ -1,4 +1,4 @@
-"""A data set that a release read rightly keeps its cases, patients and split."""
+"""A dataset that a release read rightly keeps its cases, patients and split."""
 
 import json
 import os

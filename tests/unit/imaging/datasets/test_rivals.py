@@ -16,7 +16,7 @@ from fedward_protocol.plan import Data
 
 
 def offers(root):
-    """Return the data set that each offered description gives, by its meaning. Each must keep its promise."""
+    """Return the dataset that each offered description gives, by its meaning. Each must keep its promise."""
     with pytest.raises(UndescribedError) as refused:
         find_cases(root)
     folders = {}

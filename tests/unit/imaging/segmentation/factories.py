@@ -1,4 +1,4 @@
-"""Small data sets with two organs, and plans for them."""
+"""Small datasets with two organs, and plans for them."""
 
 import json
 

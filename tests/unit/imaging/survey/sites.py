@@ -1,4 +1,4 @@
-"""Write small CT data sets."""
+"""Write small CT datasets."""
 
 import json
 import zlib

@@ -1,4 +1,4 @@
-"""Files and cases that do not belong in a data set: the check and training agree, and no name leaves."""
+"""Files and cases that do not belong in a dataset: the check and training agree, and no name leaves."""
 
 import json
 

@@ -48,7 +48,7 @@ def bundle_lists(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", hel
         "trainer": {"_target_": "SupervisedTrainer", "train_data_loader": "@train#loader", **engine}
         | {"max_epochs": 1, "optimizer": None, "loss_function": None},
         "evaluator": {"_target_": "SupervisedEvaluator", "val_data_loader": "@loader", **engine},
-        "initialize": ["$@trainer.logger.debug('a statement that builds the data set')"],
+        "initialize": ["$@trainer.logger.debug('a statement that builds the dataset')"],
     }
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(root.parent)

@@ -1,4 +1,4 @@
-"""Reading data sets from hospitals' folders."""
+"""Reading datasets from hospitals' folders."""
 
 import contextlib
 import io
@@ -219,7 +219,7 @@ def test_an_organ_is_found_by_its_labels_name(layout, tmp_path):
     )
     assert split.training + split.validation == [1.0] * 4
     assert (inspect(root).complete, find_cases(root).format) == (4, layout.split()[0])
-    with pytest.raises(RefusedError, match="names 'liver'; the data set's labels are spleen, rest") as refused:
+    with pytest.raises(RefusedError, match="names 'liver'; the dataset's labels are spleen, rest") as refused:
         region_codes(find_cases(root).labels, SPLEEN.model_copy(update={"regions": {"organ": ("liver",)}}))
     assert refused.value.reason is Reason.LABEL_CONVENTION
 
@@ -266,7 +266,7 @@ FORMATS = {
     "scans of another kind": (make_scans, {}, "among 3 .dcm files; give the folder that holds both"),
     "a list of nothing": (lambda root: write_list(root, [1]), {}, "must have"),
     "a list without an end": (lambda root: (root / "dataset.json").write_text("[" * 100_000), {}, "32 levels"),
-    "two lists": (lambda root: [write_list(root / name, {}) for name in "ab"], {}, "several data sets"),
+    "two lists": (lambda root: [write_list(root / name, {}) for name in "ab"], {}, "several datasets"),
     "another format": (make_brats, {"format": "nnunet"}, "laid out as brats2023"),
 }
 MODALITIES = {

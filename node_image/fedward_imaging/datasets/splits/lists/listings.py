@@ -68,7 +68,7 @@ def read_listings(path: Path, name: Path, split_column: str = "") -> list[Listin
 
     Args:
         path: The file.
-        name: Its path in the data set, without the ending. The last part may name a split.
+        name: Its path in the dataset, without the ending. The last part may name a split.
         split_column: The heading of the column that dataset.json names for the split.
 
     Raises:

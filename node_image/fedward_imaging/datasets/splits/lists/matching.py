@@ -32,9 +32,9 @@ class CaseFinder:
     """Looks names up as labels.csv does, and then by the end of a path, by the start of a name, and by its number.
 
     Args:
-        root: The data set's folder.
+        root: The dataset's folder.
         cases: The cases with their patients.
-        files: All files of the data set.
+        files: All files of the dataset.
     """
 
     def __init__(self, root: Path, cases: Sequence[Case], files: Sequence[Path]) -> None:

@@ -1,4 +1,4 @@
-"""Search all files of a data set for those that put its cases under train, val or test.
+"""Search all files of a dataset for those that put its cases under train, val or test.
 
 `_Search._doubt` decides whether a source is followed. Add no exception there for a new wording, because the warning
 lets the user decide.
@@ -51,7 +51,7 @@ class Doubt(StrEnum):
     """Why a file that looks like a split is not followed."""
 
     UNREADABLE = "cannot be read as lists of train, val and test"
-    NO_CASE = "names no case of the data set"
+    NO_CASE = "names no case of the dataset"
     ALL_CASES = "holds out every case"
     OTHER_PURPOSE = "seems to hold results or notes"
     NOT_PLAIN = "may have another purpose"
@@ -115,7 +115,7 @@ def documents_among(root: Path, files: Iterable[Path]) -> list[Path]:
 def find_sources(
     folder: Folder, description: Description, files: Sequence[Path], paths: Sequence[Path]
 ) -> list[Source]:
-    """Return the splits that the documents `paths` state, and the doubtful ones. `files` has all of the data set."""
+    """Return the splits that the documents `paths` state, and the doubtful ones. `files` has all of the dataset."""
     return list(_Search(folder, description, files).sources(paths))
 
 

@@ -1,4 +1,4 @@
-"""A budget is checked before it is spent, holds for all names of a data set, and is not wasted."""
+"""A budget is checked before it is spent, holds for all names of a dataset, and is not wasted."""
 
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime

@@ -77,7 +77,7 @@ def test_a_release_is_charged_once_and_the_budget_is_never_exceeded(ledger, tmp_
         ledger.charge("brats", "d", ONE, budget)
     assert refused.value.reason is Reason.BUDGET_SPENT
     assert ledger.charge("brats", "c", ONE, budget) == 3.0, "what was charged may be sent again"
-    assert ledger.charge("prostate", "d", ONE, budget) == 1.0, "each data set has its own account"
+    assert ledger.charge("prostate", "d", ONE, budget) == 1.0, "each dataset has its own account"
     assert Ledger(tmp_path / "ledger.db").spent("brats") == 3.0
     assert ledger.datasets() == ["brats", "prostate"]
 

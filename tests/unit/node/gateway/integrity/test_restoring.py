@@ -349,7 +349,7 @@ def test_what_was_spent_follows_each_change_of_name(pod):
         policies.record(policy(new), pod.log.append)
         assert f"--renamed {old}=" in maintenance.find_problems(pod.paths)[0]
         for wrong in ({old: "misspelt"}, {"misspelt": new}, {new: None}):
-            with pytest.raises(ValueError, match="data set"):
+            with pytest.raises(ValueError, match="dataset"):
                 pod.settle(**wrong)
         pod.settle(**{old: new})
         assert (pod.spent(old), pod.spent(new), maintenance.find_problems(pod.paths)) == (0, 7, [])
