@@ -54,6 +54,10 @@ PLANNED_FIELDS = (
 """The fields of a job that exist for its plan to fill in. The reference folds them away, with the fields below them."""
 
 _FIELD_HEADER = ("field", "type", "meaning")
+_LEAST_REPEATED = 3
+"""The fewest repeated rows that a link replaces."""
+
+Rows = tuple[tuple[str, ...], ...]
 
 
 def write_pages(folder: Path) -> None:
@@ -78,6 +82,7 @@ def _cell(text: str) -> str:
 def _resources() -> Iterator[str]:
     yield "# Custom resources"
     yield "All have `apiVersion: fedward.io/v1alpha1`. A required field is required only where its parent is set."
+    listed: dict[Rows, tuple[str, str]] = {}
     for kind in KINDS:
         spec = definition(kind)["spec"]
         schema = spec["versions"][0]["schema"]["openAPIV3Schema"]
@@ -85,8 +90,10 @@ def _resources() -> Iterator[str]:
         yield schema.get("description", "")
         yield f"Scope: {spec['scope']}. Short name: `{spec['names']['shortNames'][0]}`."
         for part in ("spec", "status"):
-            yield f"### {spec['names']['kind']} {part}"
+            heading = f"{kind.name} {part}"
+            yield f"### {heading}"
             rows = {row[0].strip("`"): row for row in _fields(schema["properties"][part], "")}
+            _link_repeated(rows, heading, listed)
             deprecated = _take(rows, [name for name, row in rows.items() if row[-1].startswith("Deprecated")])
             planned = []
             if (kind.name, part) == ("FederatedJob", "spec"):
@@ -97,6 +104,31 @@ def _resources() -> Iterator[str]:
             yield _table(_FIELD_HEADER, list(rows.values()))
             yield _folded("Fields that the plan fills in", planned)
             yield _folded("Deprecated fields", deprecated)
+
+
+def _link_repeated(rows: dict[str, tuple[str, ...]], heading: str, listed: dict[Rows, tuple[str, str]]) -> None:
+    """Replace the fields of an object by a link, if an identical object is listed elsewhere.
+
+    Args:
+        rows: a section's rows by the paths of their fields, which are changed in place.
+        heading: the title of that section.
+        listed: the path and section of each object so far, by its rows. This section's objects are added.
+    """
+    # The shortest path keeps the fields, so that a dataset's rules refer to the policy's.
+    for path in sorted(rows, key=lambda each: each.count(".")):
+        below = [name for name in rows if name.startswith((f"{path}.", f"{path}["))]
+        if len(below) < _LEAST_REPEATED:
+            continue
+        content = tuple((name.removeprefix(path), *rows[name][1:]) for name in below)
+        if content not in listed:
+            listed[content] = (path, heading)
+            continue
+        original, section = listed[content]
+        anchor = section.lower().replace(" ", "-")
+        field, kind, meaning = rows[path]
+        rows[path] = (field, kind, f"{meaning}. It has the fields of [`{original}` in {section}](#{anchor})")
+        for name in below:
+            del rows[name]
 
 
 def _take(rows: dict[str, tuple[str, ...]], fields: Sequence[str]) -> list[tuple[str, ...]]:
@@ -139,16 +171,27 @@ def _commands() -> Iterator[str]:
     yield "# Commands"
     yield "Commands for clusters run `kubectl` with your kubeconfig; `kubectl fedward …` works too."
     yield _table(("exit code", "meaning"), EXIT_CODES)
-    yield from _command("fedward", typer.main.get_command(app))
+    root: Any = typer.main.get_command(app)
+    yield from _command("fedward", root, _parameters(root.commands["run"]))
 
 
-def _command(path: str, command: Any) -> Iterator[str]:
+def _command(path: str, command: Any, of_run: Rows) -> Iterator[str]:
     yield f"## {path}"
     yield re.sub(r"(?m)^fedward .*$", r"```\n\g<0>\n```", inspect.cleandoc(command.help or ""))
-    yield _table(("parameter", "meaning"), [_parameter(each) for each in command.params if not each.hidden])
+    rows = list(_parameters(command))
+    shared = [row for row in rows if row in of_run]
+    if path != "fedward run" and len(shared) >= _LEAST_REPEATED:
+        names = ", ".join(name for name, _ in shared)
+        yield f"These parameters are those of [`fedward run`](#fedward-run): {names}."
+        rows = [row for row in rows if row not in shared]
+    yield _table(("parameter", "meaning"), rows)
     for name, each in sorted(getattr(command, "commands", {}).items()):
         if not each.hidden:
-            yield from _command(f"{path} {name}", each)
+            yield from _command(f"{path} {name}", each, of_run)
+
+
+def _parameters(command: Any) -> Rows:
+    return tuple(_parameter(each) for each in command.params if not each.hidden)
 
 
 def _parameter(parameter: Any) -> tuple[str, ...]:

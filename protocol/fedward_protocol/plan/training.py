@@ -355,7 +355,7 @@ class Training(Frozen):
             bool,
             Field(
                 description="Whether predictionChecks describes the training scans, by rounded means and one "
-                "variance; true if left out and all sites have 0.6. Without it, such sites send no scan profile",
+                "variance; if left out, true where all sites support it",
             ),
             AppliesTo(SEGMENTATION, CLASSIFICATION),
         ]

@@ -764,8 +764,7 @@ spec:
                   coarseProfile:
                     type: boolean
                     description: 'Whether predictionChecks describes the training scans, by rounded means and one variance;
-                      true if left out and all sites have 0.6. Without it, such sites send no scan profile. Task: segmentation
-                      and classification'
+                      if left out, true where all sites support it. Task: segmentation and classification'
                   penalties:
                     type: array
                     description: 'L2 penalties of a classifier''s linear head, strongest first; each gets an equal share of
