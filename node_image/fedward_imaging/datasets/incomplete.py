@@ -43,8 +43,8 @@ def check_offered(folder: Folder, channels: Sequence[str]) -> None:
 def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
     """Return a copy of a segmentation dataset in which labelled cases are allowed to lack some of `channels`.
 
-    A case is not allowed to if an unused image in the folder could be its missing channel under a wrong name. A data
-    set without masks is returned unchanged, because a classifier needs every channel.
+    A case is not allowed to if an unused image in the folder could be its missing channel under a wrong name. A
+    dataset without masks is returned unchanged, because a classifier needs every channel.
     """
     if not folder.has_masks:  # a classifier needs every channel
         return folder

@@ -29,8 +29,8 @@ def uses_of(state: Path, pseudonym: str, query: NameQuery | None = None) -> dict
     """Return the jobs and splits that have used a patient, and the jobs that continued a model trained on the patient.
 
     Under "stripped", the result also has the digests of the site's model copies from which statistics were removed.
-    Under "keys", it has the ids of the keys from which the cohorts' pseudonyms were derived. "known" lists the data
-    sets whose cohorts have the name, and "ambiguous" those in which several patients have it. "namesakes" are
+    Under "keys", it has the ids of the keys from which the cohorts' pseudonyms were derived. "known" lists the
+    datasets whose cohorts have the name, and "ambiguous" those in which several patients have it. "namesakes" are
     the jobs that may have used the patient under another name.
 
     Without the `query` for all spellings of the name, only the one that has the `pseudonym` is searched.
