@@ -6,6 +6,9 @@
 The SDK's own `from_json` ignores unknown fields and accepts wrong values, so this walks its type annotations instead.
 A field may be absent, because Grafana fills in defaults. The SDK has no types for the options of transformations,
 for the values of overrides, or for the queries of variables.
+
+The dashboards fit the schemas of Grafana 11.6. Those of 11.0 lack four options that they set: `allowCustomValue`,
+`percentChangeColorMode`, `perPage` and a bar gauge's `legend`.
 """
 
 import enum

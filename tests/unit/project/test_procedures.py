@@ -18,8 +18,6 @@ SYMPTOMS = "how-to/symptoms.md"
 """This page repeats commands of the others, so it is enough that a test takes them from there."""
 EXCEPTIONS = {
     ("how-to/hospital-admin.md", "Prepare the server"): "downloads k3s, Helm and NVIDIA's device plugin",
-    ("how-to/monitoring.md", "Install Prometheus and Grafana"): "downloads kube-prometheus-stack",
-    ("how-to/monitoring.md", "Open a dashboard"): "takes Grafana",
     ("how-to/monitoring.md", "Get alerts by e-mail"): "takes the Prometheus Operator; another test runs the receiver",
     (SYMPTOMS, "Read the logs"): "takes real pods of a hub and a site with the manual's names",
 }
