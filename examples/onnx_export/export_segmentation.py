@@ -8,6 +8,7 @@
 # - A volume has the axes channel, right, anterior, superior, even if the network works slice by slice.
 #
 # Your application must crop, scale and resample a scan, cut it into windows, and blend their results.
+# A model with `training.mirrorPrediction` also averages each window's logits with those of its mirror image.
 # bundle/configs/inference.json lists these steps with their values. Compare your masks with those of `fedward predict`.
 
 import json

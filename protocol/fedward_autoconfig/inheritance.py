@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedward_autoconfig.inputs.channels import are_shared, has_some_channels
+from fedward_autoconfig.segmentation.sides import mirrored_axes, prediction_axes
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.spec.earlier import REASON, as_json, inherit_field, names_brats, outputs
@@ -91,6 +92,10 @@ def inherit(
         inherit_field(draft, "training.fitWindows", plan.training.fit_windows)
     if draft.can_use(Capability.ROBUST_SCALING):
         inherit_field(draft, "training.robustScaling", plan.training.robust_scaling)
+    if has_same_axes and draft.can_use(Capability.MIRROR_PREDICTION):
+        inherit_field(draft, "training.mirrorPrediction", plan.training.mirror_prediction)
+    if draft.only_evaluates and draft.get("training.mirrorPrediction"):  # a job that trains flips its own axes
+        inherit_field(draft, "training.mirror", mirrored_axes(plan))
     return Inheritance(draft.spec, tuple(draft.choices), frozenset(draft.kept))
 
 
@@ -151,7 +156,8 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
         own |= _arguments(plan, earlier.plan)
         theirs |= _arguments(earlier.plan, plan)
     if not only_evaluates:  # the weights are the same without these
-        del own["training.fitWindows"], own["training.robustScaling"]
+        del own["training.fitWindows"], own["training.robustScaling"], own["training.mirrorPrediction"]
+        own.pop("training.mirror", None)
         own.pop("model.network.args.mirror_axis", None)
     if plan.training.initial_outputs:  # the task has its own words for a change of regions
         own.pop("data.regions", None)
@@ -270,10 +276,13 @@ def _preparation(plan: Plan) -> dict[str, Any]:
         "training.resize": bool(training.resize),
         "training.fitWindows": bool(training.fit_windows),
         "training.robustScaling": bool(training.robust_scaling),
+        "training.mirrorPrediction": bool(prediction_axes(plan)),
         "training.pictureSize": training.picture_size,
         "training.activation": training.activation or "sigmoid",
         "training.largestComponent": training.largest_component or None,
     }
+    if axes := prediction_axes(plan):
+        settings["training.mirror"] = axes
     if (task := plan.model.built_in_task) and task.has_regions:
         settings["data.regions"] = sorted(plan.data.regions or BRATS_REGIONS)
     for name, scaling in _scaling_by_channel(plan).items():

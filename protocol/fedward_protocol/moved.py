@@ -204,6 +204,9 @@ RENAMED: dict[str, str] = {
     "fedward_autoconfig.segmentation.configure_segmentation": (
         "fedward_autoconfig.segmentation.rules.configure_segmentation"
     ),
+    "fedward_autoconfig.segmentation.slices.choose_mirrored_prediction": (
+        "fedward_autoconfig.segmentation.augmentation.choose_mirrored_prediction"
+    ),
     "fedward_autoconfig.segmentation.sparse_vector.secure_average_warning": (
         "fedward_autoconfig.segmentation.sparse_vector.untuned_warning"
     ),
@@ -291,6 +294,7 @@ RENAMED: dict[str, str] = {
     "fedward_imaging.segmentation.label_check.comparison.Comparison": (
         "fedward_imaging.segmentation.label_check.comparison.MaskAgreement"
     ),
+    "fedward_imaging.segmentation.transforms.mirrored_axes": "fedward_autoconfig.segmentation.sides.mirrored_axes",
     "fedward_imaging.segmentation.slice_network.ScaledBatchNorm2d": (
         "fedward_imaging.training.encoders.ScaledBatchNorm2d"
     ),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from fedward_autoconfig.segmentation.sides import prediction_axes
 from fedward_cli.folders.bundle_metadata import spatial_axes
 from fedward_cli.folders.markdown import escape_markdown
 from fedward_imaging.segmentation.specification import is_softmax, output_names
@@ -38,7 +39,8 @@ The network was trained on windows of {patch}.
 
 **The network does not prepare its input.** Crop, scale and resample a scan as `preprocessing` in
 `configs/inference.json` does. That file runs the whole prediction with MONAI alone.
-"""
+{mirroring}"""
+_MIRRORING = "Its `inferer` also averages the logits of each window with those of its mirror image.\n"
 _PICTURES = """\
 **Pictures are transposed.** Pillow, OpenCV and NumPy give (rows, columns), or (rows, columns, colours), so pass
 `array.T`, and transpose the result again. A slice from NIfTI or DICOM has its two axes in the order and direction of
@@ -81,6 +83,7 @@ def segmentation_readme(plan: Plan) -> str:
         channels=_names(plan.data.modalities),
         outputs=_names(output_names(plan)),
         activation="softmax" if is_softmax(plan) else "sigmoid",
+        mirroring=_MIRRORING if prediction_axes(plan) else "",
         patch=" × ".join(map(str, plan.training.patch)),
     )
 

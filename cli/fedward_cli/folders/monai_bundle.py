@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from importlib import resources
 from typing import Any
 
+from fedward_autoconfig.segmentation.sides import prediction_axes
 from fedward_cli.folders.bundle_metadata import licence, metadata, notice, saved_values
 from fedward_cli.folders.bundle_readme import segmentation_readme
 from fedward_cli.folders.bundle_sources import copied_sources
@@ -169,7 +170,7 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
         "dataloader": {"_target_": "DataLoader", "dataset": "@dataset", "batch_size": 1},
         "windows": _inferer(plan),
         # MONAI Deploy names these two arguments, and adds every other prepared tensor.
-        "inferer": "$lambda inputs, network, **others: @windows(inputs, network)",
+        "inferer": f"$lambda inputs, network, **others: @windows(inputs, {_window_predictor(plan)})",
         **_postprocessing_entries(plan, saved_values(plan, label_values)),
         "evaluator": {
             "_target_": "SupervisedEvaluator",
@@ -235,6 +236,12 @@ def _inferer(plan: Plan) -> dict[str, Any]:
         return {"_target_": "fitted_windows.FittedInferer", **arguments}
     kind = {"_target_": "SliceInferer", "spatial_dim": 2} if len(patch) == 2 else {"_target_": "SlidingWindowInferer"}
     return {**kind, "roi_size": patch, "sw_batch_size": 1, "overlap": OVERLAP, "mode": "gaussian"}
+
+
+def _window_predictor(plan: Plan) -> str:
+    """Return the Python expression of the function that computes a window's logits with `network`."""
+    axes = [2 + axis for axis in prediction_axes(plan)]
+    return f"lambda x: (network(x) + network(x.flip({axes})).flip({axes})) / 2" if axes else "network"
 
 
 def _trained(plan: Plan) -> dict[str, str]:

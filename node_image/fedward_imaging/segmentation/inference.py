@@ -20,6 +20,7 @@ from monai.data.utils import compute_importance_map
 from numpy.typing import NDArray
 
 from fedward.gpu_memory import is_gpu_out_of_memory
+from fedward_autoconfig.segmentation.sides import prediction_axes
 from fedward_imaging.boxes import BLOCK_VOXELS, Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.components import largest_component
 from fedward_imaging.datasets.regions import region_names
@@ -280,8 +281,13 @@ def _empty_volume(channels: int, shape: Sequence[int], across: int | None, devic
 def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch.Tensor:
     device = next(network.parameters()).device
     half = half_precision(device) if plan.training.amp else None
+    images = images.to(device)
     with mixed_precision(device, half):
-        return forward(network, images.to(device), plan)
+        logits = forward(network, images, plan)
+        if axes := [2 + axis for axis in prediction_axes(plan)]:
+            mirrored = forward(network, images.flip(axes), plan).flip(axes)
+            logits = mirrored.add_(logits).div_(2)
+    return logits
 
 
 def _keep(regions: torch.Tensor, source: Box, block: Box, origin: Origin, kept: Probabilities) -> None:

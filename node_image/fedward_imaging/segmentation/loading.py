@@ -13,12 +13,12 @@ from typing import Any
 import torch
 from torch.utils.data import DataLoader
 
+from fedward_autoconfig.segmentation.sides import mirrored_axes
 from fedward_imaging.memory import memory_budget
 from fedward_imaging.segmentation.augmentation import Crop, augment
 from fedward_imaging.segmentation.cases import Item, loading_bytes
 from fedward_imaging.segmentation.sampling import Index, Sampler, Samples, SharedIndex, share_foreground
 from fedward_imaging.segmentation.specification import volume_patch
-from fedward_imaging.segmentation.transforms import mirrored_axes
 from fedward_imaging.training.idle_time import timed
 from fedward_imaging.training.transfer import copy_ahead
 from fedward_protocol.plan import Plan

@@ -1,4 +1,4 @@
-"""PyTorch datasets of random training crops for custom training loops, and the axes along which crops are flipped."""
+"""PyTorch datasets of random training crops for custom training loops."""
 
 from __future__ import annotations
 
@@ -6,22 +6,10 @@ from collections.abc import Sequence
 
 import torch
 
-from fedward_autoconfig.segmentation.sides import sided_axes
 from fedward_imaging.segmentation.augmentation import Crop, augment
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.sampling import Index, Sampler
-from fedward_protocol.plan import Augmentation, Plan
-
-
-def mirrored_axes(plan: Plan) -> tuple[int, ...]:
-    """Return the axes to mirror along: `training.mirror`, or else all that swap no labels such as left and right."""
-    if plan.training.mirror is not None:
-        return tuple(sorted(set(plan.training.mirror)))
-    regions = plan.data.regions or {}
-    sided = sided_axes([*regions, *(label for labels in regions.values() for label in labels)])
-    if len(plan.training.patch) == 2:  # the axes of a picture have no anatomical meaning
-        return () if sided else (0, 1)
-    return tuple(axis for axis in range(3) if axis not in sided)
+from fedward_protocol.plan import Augmentation
 
 
 class Crops(torch.utils.data.Dataset[Crop]):

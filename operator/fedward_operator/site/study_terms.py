@@ -45,7 +45,7 @@ MAY_VARY = frozenset(
         *_paths("rounds", "patience deadlineS graceS"),
         *_paths("training", "activation amp augmentation cacheRate channelDropout cpuAmp fitWindows robustScaling"),
         *_paths("training", "foregroundFraction loss mirror normalization patch pictureSize proximal resize"),
-        *_paths("training", "spacing updateRms warmupSteps weightCap"),
+        *_paths("training", "mirrorPrediction spacing updateRms warmupSteps weightCap"),
         *_paths("training.optimizer", "name lr weightDecay schedule"),
         *_paths("training.augmentation", "probability rotation scaling translation gamma noise blur intensity"),
         *_paths("aggregation", "algorithm serverMomentum serverLearningRate serverSchedule weightExponent"),

@@ -1,4 +1,4 @@
-"""Choose how training crops are drawn and changed."""
+"""Choose how training crops are drawn and changed, and whether prediction mirrors its windows."""
 
 from __future__ import annotations
 
@@ -54,6 +54,30 @@ def choose_mirror(draft: Draft, pool: CombinedStatistics, geometry: Geometry | N
         reason += ", so only the other axes are mirrored" if mirror else ""
     if not set(draft.choose("training.mirror", mirror, reason)) <= set(axes):
         raise ConfigurationError("training.mirror names axis 2, which 2D images do not have; use 0 and 1")
+
+
+def choose_mirrored_prediction(draft: Draft) -> None:
+    """Turn on test-time mirroring for an automatically chosen slice network, and for a new DynUNet at full effort.
+
+    Prediction mirrors only axes that training does. A job with `model.initial` inherits the setting instead.
+    """
+    axes = [axis for axis in draft.get("training.mirror") or () if axis != draft.get("model.network.args.slice_axis")]
+    if not axes:
+        return
+    is_new_and_long = draft.get("model.initial") is None and not draft.is_quick
+    if draft.has_slice_network and draft.has_chosen("model.network.name"):
+        reason = "averaging the predictions for a scan and its mirror image is a little more accurate"
+        draft.choose("model.network.args.mirror_axis", axes[0], reason)
+    elif draft.network.fits_stages and is_new_and_long and draft.can_use(Capability.MIRROR_PREDICTION):
+        reason = "the network also learns mirror images, and the mean of two predictions varies less than one"
+        draft.choose("training.mirrorPrediction", True, reason)
+
+
+def prediction_passes(draft: Draft) -> int:
+    """Return how many times scoring passes each window through the network."""
+    passes = 1 if draft.get("model.network.args.mirror_axis") is None else 2
+    is_mirrored = draft.get("training.mirrorPrediction") and draft.get("training.mirror")
+    return 2 * passes if is_mirrored else passes
 
 
 def choose_augmentation(draft: Draft, geometry: Geometry) -> None:

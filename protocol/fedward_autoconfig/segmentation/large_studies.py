@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.segmentation.augmentation import prediction_passes
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.samples import Samples
@@ -51,7 +52,7 @@ class LargeStudy:
         self._size = _relative_size(list(pool.sites.values()), len(draft.get("data.regions") or ()))
         self._case_work = case_work
         # The label check does not predict the mirror image too.
-        self._check_work = case_work if draft.get("model.network.args.mirror_axis") is None else case_work / 2
+        self._check_work = case_work / prediction_passes(draft)
 
     def growth(self, budget: float) -> float:
         """Return the factor on the compute budget of a quick job.

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.inputs.channels import choose_channels
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.segmentation.augmentation import choose_augmentation, choose_mirror
+from fedward_autoconfig.segmentation.augmentation import choose_augmentation, choose_mirror, choose_mirrored_prediction
 from fedward_autoconfig.segmentation.geometry import choose_geometry, follow_picture_size
 from fedward_autoconfig.segmentation.growth import add_new_labels, growth_cautions, keep_common_outputs
 from fedward_autoconfig.segmentation.large_studies import short_training_warning
@@ -16,11 +16,7 @@ from fedward_autoconfig.segmentation.recipes import select_recipe
 from fedward_autoconfig.segmentation.regions import choose_regions, declares_labels, is_like_brats
 from fedward_autoconfig.segmentation.resolution import ceiling_warning, state_ceilings
 from fedward_autoconfig.segmentation.schedule import choose_schedule
-from fedward_autoconfig.segmentation.slices import (
-    choose_fitted_windows,
-    choose_mirrored_prediction,
-    choose_slices,
-)
+from fedward_autoconfig.segmentation.slices import choose_fitted_windows, choose_slices
 from fedward_autoconfig.segmentation.sparse_vector import small_clip_warning, untuned_warning
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import EarlierModel, inherit_field, names_brats

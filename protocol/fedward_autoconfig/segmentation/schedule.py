@@ -9,6 +9,7 @@ from statistics import NormalDist, fmean
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation import sparse_vector
+from fedward_autoconfig.segmentation.augmentation import prediction_passes
 from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.growth import only_refines
 from fedward_autoconfig.segmentation.large_studies import LargeStudy
@@ -389,8 +390,7 @@ def _evaluation_work(draft: Draft, pool: CombinedStatistics, geometry: Geometry)
     for length, crop in zip(geometry.shape, geometry.patch, strict=True):
         size = fitted_size(length, crop) if is_fitted else crop
         windows *= window_count(length, size, overlap) * size / crop
-    if draft.get("model.network.args.mirror_axis") is not None:
-        windows *= 2
+    windows *= prediction_passes(draft)
     scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
     # Metrics run on a CPU, so they cost a GPU as much as it could compute in that time.
     scoring *= _SCHEDULES[draft.effort].work_per_second / _SCHEDULES["quick"].work_per_second

@@ -9,6 +9,8 @@ import re
 import unicodedata
 from collections.abc import Iterable, Mapping
 
+from fedward_protocol.plan import Plan
+
 # Whole words, in lower case and without accents. A word of several languages is listed under the first.
 _LEFT_RIGHT = {
     "abbreviations": "l r lt rt lh rh lft rgt li re sx dx sn sin dex dxt g d izq der esq dir",
@@ -112,3 +114,22 @@ def _words(name: str) -> list[str]:
     text = "".join(letter for letter in unicodedata.normalize("NFKD", name) if not unicodedata.combining(letter))
     text = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", " ", text)
     return re.findall(r"[a-zøłı]+|[^\W\d_a-z]+", text.lower())
+
+
+def mirrored_axes(plan: Plan) -> tuple[int, ...]:
+    """Return the axes to mirror along: `training.mirror`, or else all that swap no labels such as left and right."""
+    if plan.training.mirror is not None:
+        return tuple(sorted(set(plan.training.mirror)))
+    regions = plan.data.regions or {}
+    sided = sided_axes([*regions, *(label for labels in regions.values() for label in labels)])
+    if len(plan.training.patch) == 2:  # the axes of a picture have no anatomical meaning
+        return () if sided else (0, 1)
+    return tuple(axis for axis in range(3) if axis not in sided)
+
+
+def prediction_axes(plan: Plan) -> tuple[int, ...]:
+    """Return the axes that `training.mirrorPrediction` flips, all at once, for the second prediction of a window.
+
+    nnU-Net predicts every combination of them, which takes up to eight passes instead of two.
+    """
+    return mirrored_axes(plan) if plan.training.mirror_prediction else ()

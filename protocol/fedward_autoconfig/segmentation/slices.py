@@ -196,14 +196,6 @@ def _choose_grid(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -
     return shape
 
 
-def choose_mirrored_prediction(draft: Draft) -> None:
-    """Turn on test-time mirroring for an automatically chosen 2D network, if it trains on mirrored slices."""
-    axes = [axis for axis in draft.get("training.mirror") if axis != draft.get("model.network.args.slice_axis")]
-    if draft.has_slice_network and draft.has_chosen("model.network.name") and axes:
-        reason = "averaging the predictions for a scan and its mirror image is a little more accurate"
-        draft.choose("model.network.args.mirror_axis", axes[0], reason)
-
-
 def choose_fitted_windows(draft: Draft, pool: CombinedStatistics) -> None:
     """Turn on `training.fitWindows`, which sizes the sliding windows of inference to each slice of a volume.
 

@@ -120,6 +120,7 @@ class Capability(Enum):
 
     FOLD = Requirement((0, 9), Provider.BOTH, "a fold of a cross-validation", "data.fold")
     ROBUST_SCALING = Requirement((0, 9), Provider.BOTH, "robust scaling", "training.robustScaling")
+    MIRROR_PREDICTION = Requirement((0, 9), Provider.BOTH, "mirrored prediction", "training.mirrorPrediction")
     LESION = Requirement((0, 9), Provider.BOTH, "a lesion to classify", "data.lesion")
     SECURE_WEIGHT_EXPONENT = Requirement(
         (0, 9),

@@ -256,6 +256,17 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    mirror_prediction: (
+        Annotated[
+            bool,
+            Field(
+                description="Whether scoring and prediction average each window with its mirror image along all "
+                "axes of mirror, which doubles the network's work. The effort full may turn this on",
+            ),
+            AppliesTo(SEGMENTATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     augmentation: Annotated[Augmentation, Field(description="Random changes of training crops")] | None = Field(
         None, exclude_if=is_unset
     )

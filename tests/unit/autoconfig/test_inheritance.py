@@ -172,6 +172,22 @@ def test_mirroring_is_not_carried_to_labels_that_it_would_swap(labels, training,
     assert not any("mirror" in each for each in warnings)
 
 
+@pytest.mark.parametrize(("version", "mirrors"), [("0.8.0", None), ("0.9.0", True)])
+def test_a_dynunet_keeps_its_mirrored_prediction_or_the_lack_of_it(version, mirrors):
+    full = {"auto": {"effort": "full"}}
+    earlier = trained(VOLUMES, model=full, versions=[version], training={"mirror": [1]})
+
+    continued, _ = planned(VOLUMES, earlier, full)
+    scored, warnings = planned(VOLUMES, earlier, rounds=SCORES)
+
+    assert {plan.training.mirror_prediction for plan in (earlier.plan, continued, scored)} == {mirrors}
+    assert scored.training.mirror == ((1,) if mirrors else ())
+    assert "training.mirror" not in " ".join(warnings)
+    for change in ({"versions": ["0.8.0"]}, {"training": {"mirror": [0]}}):
+        _, warnings = planned(VOLUMES, earlier, rounds=SCORES, **change)
+        assert ("training.mirror" in " ".join(warnings)) == bool(mirrors)
+
+
 def test_a_network_for_pictures_can_be_trained_on_slices():
     earlier = trained(PICTURES)
     plan, _ = planned(SLICES, earlier)

@@ -666,6 +666,11 @@ spec:
                       type: integer
                       minimum: 0
                       maximum: 2
+                  mirrorPrediction:
+                    type: boolean
+                    description: 'Whether scoring and prediction average each window with its mirror image along all axes
+                      of mirror, which doubles the network''s work. The effort full may turn this on. Task: segmentation.
+                      Your own MONAI bundle ignores it'
                   augmentation:
                     type: object
                     description: Random changes of training crops
@@ -1767,9 +1772,11 @@ spec:
             == oldSelf.spec.training.normalization)) && (has(self.spec.training.robustScaling) == has(oldSelf.spec.training.robustScaling)
             && (!has(self.spec.training.robustScaling) || self.spec.training.robustScaling == oldSelf.spec.training.robustScaling))
             && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror) && (!has(self.spec.training.mirror) ||
-            self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation)
-            && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability)
-            ? !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
+            self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.mirrorPrediction) == has(oldSelf.spec.training.mirrorPrediction)
+            && (!has(self.spec.training.mirrorPrediction) || self.spec.training.mirrorPrediction == oldSelf.spec.training.mirrorPrediction))
+            && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation) && (!has(self.spec.training.augmentation)
+            || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability) ?
+            !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
             : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability
             == 0.2 : oldSelf.spec.training.augmentation.probability == 0.2)) && (has(self.spec.training.augmentation.rotation)
             == has(oldSelf.spec.training.augmentation.rotation) ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation

@@ -81,7 +81,8 @@ def _compare_case(
 
 def _predict(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> Segmentation:
     """Segment a case quickly: with few sliding windows, and without mirroring or post-processing."""
-    plan = plan.model_copy(update={"training": plan.training.model_copy(update={"fit_windows": True})})
+    training = plan.training.model_copy(update={"fit_windows": True, "mirror_prediction": False})
+    plan = plan.model_copy(update={"training": training})
     with _without_mirroring(network):
         return segment_without_postprocessing(network, case["image"], case["origin"], plan)
 

@@ -101,3 +101,15 @@ def test_momentum_at_the_server_makes_up_for_dividing_the_steps(sites, momentum)
 def test_a_narrower_network_takes_larger_steps(first, rate):
     network = {"name": "DynUNet", "args": {"filters": [first, 64, 64, 64]}}
     assert plan_for(site(), model={"network": network}).training.optimizer.lr == pytest.approx(rate)
+
+
+def test_only_a_new_dynunet_that_trains_long_on_mirror_images_predicts_them():
+    assert plan_for(CT).training.mirror_prediction
+    others = [plan_for(CARDIAC), plan_for(CT, training={"mirror": []})]
+    others.append(plan_for(site(), effort="quick", training={"mirror": [0]}))
+    assert [plan.training.mirror_prediction for plan in others] == [None] * 3
+
+
+def test_the_deadline_allows_for_predicting_mirror_images():
+    mirrored, plain = (plan_for(CT, CT, training={"mirrorPrediction": each}) for each in (True, False))
+    assert mirrored.rounds.deadline_s > plain.rounds.deadline_s

@@ -198,7 +198,7 @@ def test_settings_that_contradict_each_other_are_refused_at_the_hub(training, me
     ],
 )
 def test_sided_labels_are_not_mirrored_unless_the_job_asks(labels, training, axes):
-    from fedward_imaging.segmentation.transforms import mirrored_axes
+    from fedward_autoconfig.segmentation.sides import mirrored_axes
 
     assert mirrored_axes(a_plan(labels, **training)) == axes
 
