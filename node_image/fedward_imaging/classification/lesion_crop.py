@@ -27,9 +27,21 @@ _MARGIN_OF_PICTURE = 0.08
 
 def crop_around(image: NDArray[np.float32], box: Sequence[slice], affine: NDArray[np.float64]) -> NDArray[np.float32]:
     """Return the crop of an image (channels, X, Y, Z) around a lesion's box."""
-    # Rounding keeps the last digits of a header from deciding about a voxel.
-    spacing = np.array([float(f"{each:.4g}") for each in np.linalg.norm(affine[:3, :3], axis=0)])
+    spacing = _spacing(affine)
     return _rectangle(image, box[:2], spacing[:2]) if image.shape[3] == 1 else _cube(image, box, spacing)
+
+
+def window_around(box: Sequence[slice], shape: Sequence[int], affine: NDArray[np.float64]) -> list[NDArray[np.intp]]:
+    """Return the planes along each axis of a volume from which `crop_around` cuts the same crop as from all."""
+    # The same reach along every axis keeps the window a volume, and its longest side from limiting the cube.
+    reach = max(1, int(_added_to_cube(box, shape, _spacing(affine)).max()))
+    spans = zip(box, shape, strict=True)
+    return [np.arange(max(0, span.start - reach), min(size, span.stop + reach)) for span, size in spans]
+
+
+def _spacing(affine: NDArray[np.float64]) -> NDArray[np.float64]:
+    # Rounding keeps the last digits of a header from deciding about a voxel.
+    return np.array([float(f"{each:.4g}") for each in np.linalg.norm(affine[:3, :3], axis=0)])
 
 
 def _rectangle(image: NDArray[np.float32], box: Sequence[slice], spacing: NDArray[np.float64]) -> NDArray[np.float32]:
@@ -43,15 +55,20 @@ def _rectangle(image: NDArray[np.float32], box: Sequence[slice], spacing: NDArra
 def _cube(image: NDArray[np.float32], box: Sequence[slice], spacing: NDArray[np.float64]) -> NDArray[np.float32]:
     """Return a cube with the lesion in its middle. Beyond the volume, its edge is repeated."""
     shape = image.shape[1:]
-    margin = min(_MARGIN_MM, _WIDEST_MARGIN * spacing.min())
-    lengths = spacing * [span.stop - span.start for span in box]
-    side = lengths.max() + 2 * margin
-    added = np.rint((side - lengths) / 2 / spacing).clip(max=max(shape)).astype(int)
+    added = _added_to_cube(box, shape, spacing)
     indices = [
         np.arange(span.start - more, span.stop + more).clip(0, size - 1)
         for span, more, size in zip(box, added, shape, strict=True)
     ]
     return np.asarray(image[np.ix_(np.arange(len(image)), *indices)])
+
+
+def _added_to_cube(box: Sequence[slice], shape: Sequence[int], spacing: NDArray[np.float64]) -> NDArray[np.intp]:
+    """Return the voxels that the cube has on either side of the box, along each axis."""
+    margin = min(_MARGIN_MM, _WIDEST_MARGIN * spacing.min())
+    lengths = spacing * [span.stop - span.start for span in box]
+    side = lengths.max() + 2 * margin
+    return np.asarray(np.rint((side - lengths) / 2 / spacing).clip(max=max(shape)), np.intp)
 
 
 def views_of_crop(

@@ -14,6 +14,7 @@ import torch
 from fedward_imaging.classification.head_check import check_of_head
 from fedward_imaging.classification.heat_maps import HeatMap, class_direction, heat_map
 from fedward_imaging.classification.inference import LinearClassifier, load_classifier
+from fedward_imaging.classification.lesion_window import read_window
 from fedward_imaging.classification.logistic import log_probabilities
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case
@@ -86,8 +87,7 @@ class Predictor:
         Raises:
             RefusedError: it cannot be read, lacks a channel, or has other dimensions or intensities than the model.
         """
-        scan = self._read(case)
-        warnings = unlike_training(scan.image, None, self._plan)
+        scan, warnings = self._read(case)
         warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
         pictures = pictures_of_scan(scan, self._plan)
         inputs = self._run(partial(self._model.inputs, pictures))
@@ -107,7 +107,14 @@ class Predictor:
         evidence = self._run(partial(self._model.evidence, pictures_of_scan(scan, self._plan), direction))
         return heat_map(scan, evidence, self._plan)
 
-    def _read(self, case: Case) -> Scan | Images:
+    def _read(self, case: Case) -> tuple[Scan | Images, list[str]]:
+        """Return a scan, or the part of it that the model needs, and the signs that it does not suit the model."""
+        if self._plan.data.lesion and (window := read_window(case, self._plan)):
+            return window
+        scan = self._read_whole(case)
+        return scan, unlike_training(scan.image, None, self._plan)
+
+    def _read_whole(self, case: Case) -> Scan | Images:
         channels = wanted_channels(self._plan.data)
         if self._plan.data.lesion is None:
             return read_images(case, channels)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -40,6 +41,22 @@ def read_nifti_grid(path: Path) -> Grid:
     stored: Any = nibabel.load(path)
     _check_length(stored)
     return _geometry(stored).grid
+
+
+def read_volume_header(path: Path) -> ImageFile | None:
+    """Return a NIfTI file without its voxels, or None unless these are one volume of real numbers."""
+    stored: Any = nibabel.load(path)
+    header = _geometry(stored)
+    is_one_volume = min(header.grid.shape) > 1 and math.prod(stored.shape[3:]) == 1
+    return header if is_one_volume and stored.dataobj.dtype.kind in "iuf" else None
+
+
+def read_nifti_slices(path: Path) -> Iterator[NDArray[Any]]:
+    """Yield the slices (X, Y, 1) of a NIfTI file in their stored order, with the values that `read_nifti` gives."""
+    stored: Any = nibabel.load(path)
+    width, height = map(int, stored.shape[:2])
+    for chunk in _read_chunks(stored, width * height):
+        yield chunk.reshape((width, height, 1), order="F")
 
 
 def is_minc1(path: Path) -> bool:
@@ -93,16 +110,30 @@ def _read_voxels(stored: Any) -> NDArray[Any]:
     reaches gzip's checksum.
     """
     proxy = stored.dataobj
-    holder = stored.file_map["image"]
-    count = math.prod(map(int, proxy.shape))
     _check_length(stored)
-    is_scaled = (proxy.slope, proxy.inter) != (1, 0) and proxy.dtype.kind in "iuf"
-    values = np.empty(count, np.float32 if is_scaled else proxy.dtype.newbyteorder("="))
-    with holder.get_prepare_fileobj("rb") as stream:
-        stream.seek(proxy.offset)
-        for start in range(0, count, _CHUNK_VOXELS):
-            target = values[start : start + _CHUNK_VOXELS]
-            chunk = np.frombuffer(stream.read(target.size * proxy.dtype.itemsize), proxy.dtype, target.size)
-            target[:] = chunk * np.float64(proxy.slope) + proxy.inter if is_scaled else chunk
-        stream.read(1)  # reaching the end verifies the checksum
+    values = np.empty(math.prod(map(int, proxy.shape)), _type_of(proxy))
+    for number, chunk in enumerate(_read_chunks(stored, _CHUNK_VOXELS)):
+        values[number * _CHUNK_VOXELS : (number + 1) * _CHUNK_VOXELS] = chunk
     return values.reshape(proxy.shape, order="F")
+
+
+def _read_chunks(stored: Any, voxels: int) -> Iterator[NDArray[Any]]:
+    proxy = stored.dataobj
+    count = math.prod(map(int, proxy.shape))
+    with stored.file_map["image"].get_prepare_fileobj("rb") as stream:
+        stream.seek(proxy.offset)
+        for start in range(0, count, voxels):
+            size = min(voxels, count - start)
+            chunk = np.frombuffer(stream.read(size * proxy.dtype.itemsize), proxy.dtype, size)
+            if _is_scaled(proxy):
+                chunk = chunk * np.float64(proxy.slope) + proxy.inter
+            yield chunk.astype(_type_of(proxy), copy=False)
+        stream.read(1)  # reaching the end verifies the checksum
+
+
+def _is_scaled(proxy: Any) -> bool:
+    return (proxy.slope, proxy.inter) != (1, 0) and proxy.dtype.kind in "iuf"
+
+
+def _type_of(proxy: Any) -> Any:
+    return np.float32 if _is_scaled(proxy) else proxy.dtype.newbyteorder("=")

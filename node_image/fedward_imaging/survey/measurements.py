@@ -273,9 +273,15 @@ def _sample(values: NDArray[np.float32]) -> NDArray[np.float32]:
     Taking every n-th value instead could hit the same column of the image again and again.
     """
     if values.size > _SAMPLE:
-        chosen = np.random.default_rng(0).integers(values.size, size=_SAMPLE)
-        values = values[np.unravel_index(chosen, values.shape)]
+        values = values[sampled_points(values.shape)]
     return np.sort(values, axis=None)
+
+
+def sampled_points(shape: tuple[int, ...]) -> tuple[NDArray[np.intp], ...]:
+    """Return the indices of the voxels by which `scale_of` judges an image of this shape."""
+    size = int(np.prod(shape))
+    chosen = np.random.default_rng(0).integers(size, size=_SAMPLE) if size > _SAMPLE else np.arange(size)
+    return np.unravel_index(chosen, shape)
 
 
 def _distribution(ordered: NDArray[np.float32], quantiles: int) -> Distribution:

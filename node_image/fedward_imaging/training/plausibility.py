@@ -46,11 +46,23 @@ def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64] | N
             f"the scan has no {', '.join(absent)}, so the result is from {found} alone and may be much less accurate; "
             "see the model's score without each channel in its report"
         )
-    warnings += _damage(names, image, plan)
+    scaled = zip(image, normalization_of(plan), strict=True)
+    faults = [faults_of(values, has_window=scaling.method == "window") for values, scaling in scaled]
+    warnings += _damage(names, faults, plan)
     warnings += _repeated_channels(names, image)
     if spacing is not None:
         warnings += _spacing(image.shape[1:], spacing, plan)
     return warnings
+
+
+def unlike_training_by_sample(sample: NDArray[np.float32], faults: Sequence[Fault], plan: Plan) -> list[str]:
+    """Return `unlike_training` for a classifier of one channel without an intensity window.
+
+    `sample` has the scan's values at its `sampled_points`, and must not be constant.
+    """
+    (name,) = wanted_channels(plan.data)
+    warning = _intensities(name, sample, normalization_of(plan)[0])
+    return [*([warning] if warning else []), *_damage([name], [faults], plan)]
 
 
 def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
@@ -78,10 +90,10 @@ def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization)
     return None
 
 
-def _damage(names: Sequence[str], image: NDArray[np.float32], plan: Plan) -> Iterator[str]:
+def _damage(names: Sequence[str], faults: Sequence[Sequence[Fault]], plan: Plan) -> Iterator[str]:
     channels: dict[Fault, list[str]] = {}
-    for name, values, scaling in zip(names, image, normalization_of(plan), strict=True):
-        for fault in faults_of(values, has_window=scaling.method == "window"):
+    for name, of_channel in zip(names, faults, strict=True):
+        for fault in of_channel:
             if not (fault.is_repairable and plan.training.robust_scaling):
                 channels.setdefault(fault, []).append(name)
     for fault, damaged in channels.items():

@@ -5,6 +5,7 @@ A delivered bundle contains a copy of this file, so it imports only NumPy and Sc
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -23,13 +24,25 @@ class Lesion(NamedTuple):
 
 def largest_lesion(mask: NDArray[np.bool_]) -> Lesion | None:
     """Return the connected part of a mask (X, Y, Z) that has the most voxels, or None if the mask is empty."""
-    from scipy import ndimage  # it is slow to import, and only a classifier of lesions needs it
-
     if not mask.any():
         return None
-    # Planes that touch nothing drawn are left out, so that memory does not grow with the scan around the lesions.
-    kept = [np.flatnonzero(ndimage.binary_dilation(mask.any(axis=others))) for others in ((1, 2), (0, 2), (0, 1))]
-    parts, _ = ndimage.label(mask[np.ix_(*kept)], np.ones((3, 3, 3)))
+    kept = planes_around([np.asarray(mask.any(axis=others)) for others in ((1, 2), (0, 2), (0, 1))])
+    return largest_among(mask[np.ix_(*kept)], kept)
+
+
+def planes_around(is_drawn: Sequence[NDArray[np.bool_]]) -> list[NDArray[np.intp]]:
+    """Return the drawn planes along each axis with their neighbours, which keep separate lesions apart.
+
+    All others can be left out, so that memory does not grow with the scan around the lesions.
+    """
+    return [np.flatnonzero(np.convolve(each, np.ones(3))[1:-1]) for each in is_drawn]
+
+
+def largest_among(mask: NDArray[np.bool_], kept: Sequence[NDArray[np.intp]]) -> Lesion:
+    """Return the largest lesion of a scan, given only the `kept` planes of its mask, which must not be empty."""
+    from scipy import ndimage  # it is slow to import, and only a classifier of lesions needs it
+
+    parts, _ = ndimage.label(mask, np.ones((3, 3, 3)))
     sizes = np.bincount(parts[parts > 0])[1:]
     largest = int(sizes.argmax())
     spans = zip(kept, ndimage.find_objects(parts)[largest], strict=True)
