@@ -40,6 +40,11 @@ class DicomCase(Case):
     rules: Mapping[str, SeriesRule] = field(default_factory=dict)
 
     @property
+    def name_without_series(self) -> str:
+        """The case's name without the series number that was added to the name of its folder."""
+        return re.sub(r"_series\d+$", "", self.name)
+
+    @property
     def source_files(self) -> list[Path]:
         """The DICOM files and archives of all its series."""
         return sorted({_file_of(header.source) for stack in self.scan.values() for header in stack.series.headers})

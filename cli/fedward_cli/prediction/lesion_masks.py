@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
+from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.output import PROBABILITIES, VOLUMES, first_file, journal_of
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Legend, Volume
 from fedward_imaging.datasets.files import walk
@@ -56,8 +57,9 @@ class LesionMasks:
             raise InputError(f"--masks {folder}: is no folder; name the folder that holds the masks")
         root = folder.resolve()
         self._regions = _read_regions(root / VOLUMES)
+        images = (path for scan in scans if not isinstance(scan, DicomCase) for path in scan.image_files)
         try:
-            if any(path.is_relative_to(root) for scan in scans for path in scan.image_files):
+            if any(path.is_relative_to(root) for path in images):
                 found = find_masks(root)
             else:
                 found = _paired_by_name(root, scans, self._predicted_labels())
@@ -161,6 +163,11 @@ def _read_regions(table: Path) -> dict[str, list[_Region]]:
     return dict(regions)
 
 
+def _short_name(scan: Case) -> str:
+    """Return the name of a scan's file, or of a series' folder. A slice is often named like another patient's mask."""
+    return scan.name_without_series if isinstance(scan, DicomCase) else stem_of(Path(first_file(scan)).name)
+
+
 def _paired_by_name(root: Path, scans: Sequence[Case], predicted: Labels) -> Folder:
     """Return the masks below `root` as a dataset, each with the images of the scan that has its name."""
     files, _ = walk(root)
@@ -174,10 +181,10 @@ def _paired_by_name(root: Path, scans: Sequence[Case], predicted: Labels) -> Fol
     for mask in folder.cases:
         for name in names_of_mask(Path(mask.name).relative_to(root)):
             by_name[name].append(mask)
-    stems_of_scans = Counter(stem_of(Path(first_file(scan)).name) for scan in scans)
+    stems_of_scans = Counter(map(_short_name, scans))
     paired = []
     for scan in scans:
-        stem = stem_of(Path(first_file(scan)).name)
+        stem = _short_name(scan)
         own = by_name[scan.name] or (by_name[stem] if stems_of_scans[stem] == 1 else [])
         paired += [replace(mask, images=scan.images) for mask in own]
     return replace(folder, cases=tuple(paired))

@@ -4,6 +4,7 @@ import shutil
 
 import numpy as np
 import pytest
+from hack.dicom_files import write_series
 from PIL import Image
 from tests.unit.cli.models.test_classifier_bundle import exported_classifier, untrained_bundle
 from tests.unit.imaging.classification.test_lesions import odd_cases, write_site
@@ -61,6 +62,31 @@ def test_each_source_of_masks_gives_the_result_of_the_bundles_script(bundle, sit
     assert [name for name, each in results.items() if "largest" in " ".join(each.notes)] == ["two"]
     for each in results.values():
         assert each.classes["shape"].probabilities == pytest.approx(expected["shape"]["probabilities"], abs=1e-5)
+
+
+@pytest.mark.parametrize(("name", "export"), [("plain", "export"), ("plain_series1", "site/masks/export")])
+def test_a_dicom_series_gets_the_class_of_its_nifti_file(bundle, site, tmp_path, name, export):
+    (expected,) = api.predict(bundle, site / "scans/plain.nii", masks=site / "masks", out=tmp_path / "nifti").scans
+    write_series(tmp_path / export / "plain", odd_cases()["plain"][0], np.diag([-1.0, 1, 1, 1]), modality="MR")
+    (site / "masks/plain.nii").rename(site / f"masks/{name}.nii")
+
+    (result,) = api.predict(bundle, tmp_path / export, masks=site / "masks", out=tmp_path / "out").scans
+
+    assert result.classes == expected.classes
+
+
+def test_a_dicom_series_gets_neither_the_mask_that_is_named_like_a_slice_nor_that_of_two_series(bundle, site, tmp_path):
+    image, _ = odd_cases()["plain"]
+    write_series(tmp_path / "export/other", image, modality="MR")
+    for number, file in enumerate(sorted((tmp_path / "export/other").iterdir())):
+        file.rename(file.with_name(str(number)))
+        shutil.copy(site / "masks/plain.nii", site / f"masks/{number}.nii")
+    for number in (1, 2):
+        write_series(tmp_path / "export/plain", image, modality="MR", SeriesNumber=number)
+        for file in list((tmp_path / "export/plain").glob("*.dcm")):
+            file.rename(file.with_suffix(f".{number}"))
+    with pytest.raises(InputError, match="none of the scans"):
+        api.predict(bundle, tmp_path / "export", masks=site / "masks", out=tmp_path / "out")
 
 
 def test_an_organ_is_not_taken_for_the_lesion_if_the_values_have_no_names(bundle, site, tmp_path):
