@@ -22,6 +22,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate, pairwise, product
 from pathlib import Path
 from statistics import fmean, stdev
+from typing import Any
 
 import torch
 
@@ -31,6 +32,7 @@ from bench.accuracy.simulation import federate
 from fedward_autoconfig.spec.draft import Draft
 from fedward_imaging.datasets.cases import VALIDATION
 from fedward_imaging.segmentation.cases import Item, load_cases
+from fedward_imaging.segmentation.specification import has_slice_network
 from fedward_imaging.segmentation.validation import score_case
 from fedward_imaging.survey import survey
 from fedward_imaging.training.allocation import reuse_freed_memory
@@ -173,6 +175,10 @@ class Study:
     def _train_and_score(self, plan: Plan, sizes: Sequence[int]) -> list[float]:
         splits = [load_cases([hospital], plan, 1, self._cache) for hospital in self._hospitals]
         sites = _dealt([item for split in splits for item in split.training], sizes, plan.seed)
+        if not has_slice_network(plan):
+            plan = _in_two_dimensions(plan)
+        # oneDNN costs so small a DynUNet more time than it saves.
+        torch.backends.mkldnn.enabled = has_slice_network(plan)  # type: ignore[assignment]
         with tempfile.TemporaryDirectory() as scratch:
             network = federate(plan, sites, Path(scratch))
         scores = defaultdict(list)
@@ -180,6 +186,17 @@ class Study:
             for item, (_, patient) in zip(split.validation, split.names[VALIDATION], strict=True):
                 scores[number, patient].append(score_case(network, item(), plan)["dice"])
         return [fmean(each) for each in scores.values()]
+
+
+def _in_two_dimensions(plan: Plan) -> Plan:
+    """Give a DynUNet 2D kernels. On crops of one slice, a third axis would only double its time."""
+    assert plan.model.network is not None
+    args: dict[str, Any] = dict(plan.model.network.args)
+    for name in ("kernel_size", "strides", "upsample_kernel_size"):
+        args[name] = [size[:2] for size in args[name]]
+    model = plan.model.model_copy(update={"network": plan.model.network.model_copy(update={"args": args})})
+    training = plan.training.model_copy(update={"patch": plan.training.patch[:2]})
+    return plan.model_copy(update={"model": model, "training": training})
 
 
 def _dealt(cases: Sequence[Item], sizes: Sequence[int], seed: int) -> list[list[Item]]:
