@@ -72,6 +72,7 @@ _FULL = {
     "model.network": {"name": "DynUNet", "args": {"filters": [8, 16, 32, 64]}},
     "training.batchSize": 2,
     "training.localEpochs": 1,
+    "training.mirrorPrediction": False,
 }
 _CLIPPED = _FULL | {"privacy.filters": [{"name": "normClip", "maxNorm": 5}]}
 _ROOTS = {"aggregation.weightExponent": 0.5, "aggregation.serverLearningRate": 1.5}
