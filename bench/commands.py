@@ -1,4 +1,4 @@
-"""Run Fedward and other Python programs, and measure their CPU time."""
+"""Run Fedward and other Python programs, and measure their CPU time and memory."""
 
 from __future__ import annotations
 
@@ -8,6 +8,18 @@ import subprocess
 import sys
 
 FEDWARD = ("-m", "fedward_cli.main")
+_PRINT_PEAK = """
+import resource, subprocess, sys
+subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
+"""
+
+
+def peak_megabytes(*arguments: object) -> float:
+    """Run Python on Linux; return the resident memory of the largest among the process and its descendants."""
+    # A process's peak starts at its parent's, so a small process stands in between.
+    command = [sys.executable, "-c", _PRINT_PEAK, sys.executable, *map(str, arguments)]
+    return int(subprocess.check_output(command)) * 1024 / 1e6
 
 
 def cpu_seconds(*arguments: object, **variables: str) -> float:

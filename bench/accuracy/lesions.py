@@ -6,6 +6,7 @@ breast-ultrasound. PARTS are separated by commas, and the default is `cubes,nodu
     NAME        one of `JOBS`, as `--effort quick` plans it. NAME:112 sets the side of its pictures.
     NAME:run    the CPU time of one `fedward run`.
     predicted   the ultrasound's test patients, with drawn masks and with those of a segmentation.
+    memory      the peak memory of `fedward predict` for a cube, and for that cube in a made-up CT of full size.
 
 A cross-validation uses the trainer's reader, crop, features and solver in one process, on the pooled patients, which
 gives the federation's head. Features are computed once and kept in OUT, which is out/lesions by default.
@@ -21,6 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import nibabel
 import numpy as np
 import torch
 from sklearn.metrics import roc_auc_score
@@ -28,8 +30,10 @@ from sklearn.model_selection import StratifiedGroupKFold
 
 from bench import Row
 from bench.accuracy.classification import Study, labelled, read_table
-from bench.commands import FEDWARD, cpu_seconds
+from bench.commands import FEDWARD, cpu_seconds, peak_megabytes
 from fedward_cli import api
+from fedward_cli.folders.bundles import write_classifier_bundle
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
 from fedward_imaging.classification import exact_fit, head
@@ -39,10 +43,14 @@ from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_imaging.doubts.limits import first_rows
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol.classifier import case_features
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.profiles import VALIDATION_PROFILE
+from fedward_protocol.tensors import write_tensors
 
 FOLDS = 5
 FEWEST_SCORED = 400
@@ -81,12 +89,14 @@ def rows(
     folder = Path(out).resolve()
     for part in parts.split(","):
         name, _, variant = part.partition(":")
-        job = JOBS["ultrasound" if name == "predicted" else name]
+        job = JOBS[{"predicted": "ultrasound", "memory": "cubes"}.get(name, name)]
         sites = sorted(path.parent for path in Path(source, job.dataset).glob("*/labels.csv"))
         if not sites:
             sys.exit(f"name a folder that holds {job.dataset}: python -m bench lesions DATA")
         if name == "predicted":
             yield from with_predicted_masks(job, Study(sites, folder))
+        elif name == "memory":
+            yield from memory(sites[0], planned(job, sites, variant), folder / "memory")
         elif variant == "run":
             named = [f"--site={site.name}={site}" for site in sites]
             with TemporaryDirectory() as run:
@@ -161,6 +171,31 @@ def fit_head(features: np.ndarray, classes: np.ndarray, patients: np.ndarray, pl
             if len(losses) - np.argmin(losses) > plan.rounds.patience:
                 break
     return heads[np.argmin(losses)]
+
+
+def memory(site: Path, plan: Plan, folder: Path) -> Iterator[Row]:
+    """Predict a site's first cube, alone and inside a noisy body. The head is untrained."""
+    model = Folder(folder / "model")
+    model.make()
+    tensors = exact_fit.first_tensors(case_features(plan.data, plan.training), 1)
+    write_tensors(model.model, tensors | {VALIDATION_PROFILE: first_rows(regions=0)})
+    write_classifier_bundle(model, plan, {})
+    x, y = np.indices((512, 512)) / 512 - 0.5
+    body = np.random.default_rng(0).integers(-20, 20, (300, 512, 512), np.int16).T
+    body += np.where(np.hypot(x, 1.4 * y) < 0.4, 40, -1000).astype(np.int16)[..., None]
+    name = min((site / "scans").iterdir()).name
+    for kind, around in (("scans", body), ("masks", np.zeros_like(body, np.uint8))):
+        cube = nibabel.load(site / kind / name)
+        around[tuple(slice(150, 150 + size) for size in cube.shape)] = cube.dataobj
+        for place, image in (("cube", cube), ("CT", nibabel.Nifti1Image(around, cube.affine))):
+            (folder / place / kind).mkdir(parents=True, exist_ok=True)
+            nibabel.save(image, folder / place / kind / name)
+    peaks = []
+    for place in (folder / "cube", folder / "CT"):
+        options = ["--masks", place / "masks", "--out", place / "out", "--overwrite"]
+        peaks.append(peak_megabytes(*FEDWARD, "predict", model.bundle, place / "scans", *options))
+        yield Row(f"peak memory of a prediction: {place.name}", peaks[-1], "MB")
+    yield Row("  CT of 512 × 512 × 300 voxels, to the cube", peaks[1] / peaks[0], "x", 1.1)
 
 
 def with_predicted_masks(job: Job, study: Study) -> Iterator[Row]:
