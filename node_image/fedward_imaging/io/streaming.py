@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -51,6 +51,10 @@ class StreamedVolume:
         self._path = path
         self.header = header
         self.shape = header.grid.to_ras(np.broadcast_to(np.uint8(0), header.grid.shape)).shape
+
+    def as_file(self, piece: Slice) -> ImageFile:
+        """Return the header with the voxels of one slice, laid flat, for functions that convert a file's values."""
+        return replace(self.header, values=piece.values.squeeze(piece.axis)[..., None, None])
 
     def __iter__(self) -> Iterator[Slice]:
         grid = self.header.grid

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -14,11 +15,20 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import Volume
 from fedward_imaging.datasets.record.entries import current_record
-from fedward_imaging.datasets.voxels.census import Census, take_census
-from fedward_imaging.datasets.voxels.shades import GREY, colours_of, distinct_values, is_in_colour, is_lossy, numbers_of
+from fedward_imaging.datasets.voxels.census import Census, census_of_numbers, take_census
+from fedward_imaging.datasets.voxels.shades import (
+    GREY,
+    colours_of,
+    count_values,
+    distinct_values,
+    is_in_colour,
+    is_lossy,
+    numbers_of,
+)
 from fedward_imaging.datasets.voxels.strays import foreign_shades
 from fedward_imaging.io.pictures import PaletteError
 from fedward_imaging.io.reading import read_file
+from fedward_imaging.io.streaming import stream_volume
 from fedward_imaging.progress import phase
 from fedward_protocol.reasons import RefusedError
 
@@ -29,6 +39,7 @@ _MOST_VOXELS = 1 << 30
 
 A rare label that is not declared can therefore be missed in a large dataset, and its cases are then unusable.
 """
+_MOST_VOXELS_AT_ONCE = 1 << 21
 _MANY_SHADES = 32
 _MOST_CHANGES = 0.7
 """Of the drawn voxels of a mask with many shades, the share that may differ from the next voxel."""
@@ -96,8 +107,27 @@ def _summarise_some(paths: Sequence[Path], count: int) -> dict[Path, Summary]:
     return summaries
 
 
+def _summary_by_slices(volume: Volume) -> Summary | None:
+    """Summarise a large NIfTI volume with few values, without holding it in memory. Return None for any other file."""
+    mask = stream_volume(volume.path)
+    if mask is None or math.prod(mask.shape) <= _MOST_VOXELS_AT_ONCE:
+        return None
+    counts: Counter[int] = Counter()
+    for piece in mask:
+        counts.update(count_values(numbers_of(mask.as_file(piece), volume)))
+        if len(counts) > _MANY_SHADES:
+            return None
+    census = census_of_numbers(counts)
+    voxels = counts.total()
+    return Summary(
+        census.areas, census.specks, voxels, is_mask=True, is_raster=False, is_blurred=False, is_colour=False
+    )
+
+
 def _summary(path: Path) -> Summary:
     volume = Volume(path)
+    if summary := _summary_by_slices(volume):
+        return summary
     try:
         file = read_file(path, frozenset(range(256)))
     except PaletteError:

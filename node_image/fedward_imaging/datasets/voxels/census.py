@@ -68,10 +68,11 @@ def take_census(shades: NDArray[Any], *, is_raster: bool, is_lossy: bool, known:
         is_lossy: whether the file's format changes values, as JPEG does.
         known: shades of labels, which are no sign of soft edges however thin they are.
     """
-    counts = dict(sorted(count_values(shades).items(), key=lambda item: -item[1]))
+    exact = census_of_numbers(count_values(shades))
+    counts = exact.counts
     is_visible = bool(distance(list(counts), 0).max() >= VISIBLE)
     if not is_lossy and not (is_raster and shades.dtype != np.uint16 and is_visible):
-        return Census(counts, *_by_size(counts, counts, FEW_PIXELS))
+        return exact
     small = SMALL_SHARE * _drawn(counts)
     few = max(FEW_PIXELS, min(_FEW_PAINTED_PIXELS, small))
     solid = _solid_shades(shades, counts)
@@ -86,6 +87,12 @@ def take_census(shades: NDArray[Any], *, is_raster: bool, is_lossy: bool, known:
         return Census(counts, *_by_size(without_near(largest_first), sizes, few), is_painted=True, is_blurred=True)
     faint = {shade for shade in thin if counts[shade] <= max(few, small) and is_near(shade, solid)}
     return Census(counts, *_by_size([shade for shade in counts if shade not in faint], counts, few), is_painted=True)
+
+
+def census_of_numbers(counts: Mapping[int, int]) -> Census:
+    """Return the census of a mask whose values are exact numbers, given the voxels of each."""
+    ordered = dict(sorted(counts.items(), key=lambda item: -item[1]))
+    return Census(ordered, *_by_size(ordered, ordered, FEW_PIXELS))
 
 
 def is_near(shade: int, others: Collection[int]) -> bool:
