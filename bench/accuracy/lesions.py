@@ -174,7 +174,7 @@ def fit_head(features: np.ndarray, classes: np.ndarray, patients: np.ndarray, pl
 
 
 def memory(site: Path, plan: Plan, folder: Path) -> Iterator[Row]:
-    """Predict a site's first cube, alone and inside a noisy body. The head is untrained."""
+    """Predict a site's first cube, alone and inside a noisy body with padded corners. The head is untrained."""
     model = Folder(folder / "model")
     model.make()
     tensors = exact_fit.first_tensors(case_features(plan.data, plan.training), 1)
@@ -183,6 +183,7 @@ def memory(site: Path, plan: Plan, folder: Path) -> Iterator[Row]:
     x, y = np.indices((512, 512)) / 512 - 0.5
     body = np.random.default_rng(0).integers(-20, 20, (300, 512, 512), np.int16).T
     body += np.where(np.hypot(x, 1.4 * y) < 0.4, 40, -1000).astype(np.int16)[..., None]
+    body[np.hypot(x, y) > 0.5] = -3024
     name = min((site / "scans").iterdir()).name
     for kind, around in (("scans", body), ("masks", np.zeros_like(body, np.uint8))):
         cube = nibabel.load(site / kind / name)

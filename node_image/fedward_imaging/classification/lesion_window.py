@@ -8,16 +8,14 @@ scans to find copies.
 from __future__ import annotations
 
 import math
-from contextlib import suppress
 from dataclasses import replace
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.classification.lesion_crop import window_around
-from fedward_imaging.damage.extreme_values import coarse_planes, is_padded_by_sample
-from fedward_imaging.damage.faults import Fault
-from fedward_imaging.damage.missing_slices import may_have_gap
+from fedward_imaging.classification.pictures import crop_of_lesion
+from fedward_imaging.damage.faults import has_blank_slices
 from fedward_imaging.datasets.cases import Case, LesionLabels, Volume
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.voxels.lesion_box import Lesion, largest_among, planes_around
@@ -26,7 +24,7 @@ from fedward_imaging.datasets.voxels.shades import distinct_values, numbers_of
 from fedward_imaging.io.grids import coincide
 from fedward_imaging.io.streaming import Slice, StreamedVolume, stream_volume
 from fedward_imaging.survey.measurements import sampled_points
-from fedward_imaging.training.plausibility import unlike_training_by_sample
+from fedward_imaging.training.plausibility import unlike_training
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.scaling import normalization_of
@@ -41,30 +39,28 @@ def read_window(case: Case, plan: Plan) -> tuple[Scan, list[str]] | None:
     if not (case.label and case.lesion and (volumes := _open(case, case.label, plan))):
         return None
     image, mask = volumes
-    with suppress(RefusedError), np.errstate(over="ignore"):
+    try:
         lesion = _find_lesion(mask, case.label, case.lesion)
-        if lesion is None:
-            return None
-        affine = image.header.affine
-        window = window_around(lesion.box, image.shape, affine)
-        if found := _read_and_check(image, window, plan):
-            values, warnings = found
-            corner = [int(planes[0]) for planes in window]
-            box = tuple(slice(span.start - at, span.stop - at) for span, at in zip(lesion.box, corner, strict=True))
-            affine[:, 3] = affine @ [*corner, 1]
-            findings = image.header.findings | mask.header.findings
-            if lesion.has_others:
-                findings |= {NoticeCode.SEVERAL_LESIONS}
-            labels = np.zeros(values.shape, np.uint16)
-            return Scan(values[None], labels, affine, findings=findings, lesion=lesion._replace(box=box)), warnings
-    return None
+        found = _read_around(lesion, image) if lesion else None
+    except RefusedError:
+        return None
+    if found is None:
+        return None
+    scan, sample = found
+    crop = crop_of_lesion(scan)
+    if sample.min() == sample.max() or has_blank_slices(crop[0]):
+        return None
+    warnings = unlike_training(sample.reshape(1, -1, 1, 1), None, plan, crop)
+    if warnings and normalization_of(plan)[0].method == "window":  # they quote the range of all voxels
+        return None
+    return replace(scan, findings=scan.findings | mask.header.findings), warnings
 
 
 def _open(case: Case, label: Volume, plan: Plan) -> tuple[StreamedVolume, StreamedVolume] | None:
     """Open a scan of one channel and its label map, if they share a grid and their values count as they are stored."""
     channel, *further = wanted_channels(plan.data)
     volume = case.images.get(channel)
-    if further or volume is None or volume.channel or normalization_of(plan)[0].method == "window":
+    if further or volume is None or volume.channel:
         return None
     if case.fault or case.masks or case.is_blank or case.skips_slices or label != Volume(label.path):
         return None
@@ -82,7 +78,7 @@ def _find_lesion(mask: StreamedVolume, volume: Volume, meaning: LesionLabels) ->
     wanted = [value for name in meaning.names for value in meaning.labels[name]]
 
     def labels_of(piece: Slice) -> NDArray[np.uint16]:
-        return numbers_of(replace(mask.header, values=piece.values[..., None]), volume)
+        return numbers_of(mask.as_file(piece), volume).reshape(piece.values.shape)
 
     drawn = 0
     has_lesion = [np.zeros(size, bool) for size in mask.shape]
@@ -103,43 +99,25 @@ def _find_lesion(mask: StreamedVolume, volume: Volume, meaning: LesionLabels) ->
     return largest_among(kept, planes)
 
 
-def _read_and_check(
-    image: StreamedVolume, window: list[NDArray[np.intp]], plan: Plan
-) -> tuple[NDArray[np.float32], list[str]] | None:
-    """Return the voxels of a window and the scan's warnings, or None if only the whole scan can decide about these.
-
-    The first pass measures each plane. The second takes the same samples as the checks take of a whole scan.
-    """
-    lowest = [np.full(size, np.inf, np.float32) for size in image.shape]
-    highest = [-each for each in lowest]
-    nonzero = 0
-    for piece in image:
-        values = piece.values.astype(np.float32)
-        nonzero += int(np.count_nonzero(values))
-        for axis, span, others in piece.spans():
-            lowest[axis][span] = np.minimum(lowest[axis][span], values.min(axis=others))
-            highest[axis][span] = np.maximum(highest[axis][span], values.max(axis=others))
-    extremes = np.array([lowest[0].min(), highest[0].max()])
-    if not (nonzero and np.isfinite(extremes).all()):
-        return None
-
-    ends = [np.flatnonzero((low != 0) | (high != 0))[[0, -1]] for low, high in zip(lowest, highest, strict=True)]
-    grids = [window, coarse_planes(image.shape, nonzero), ends]
-    parts = [np.empty([len(each) for each in planes], np.float32, order="F") for planes in grids]
+def _read_around(lesion: Lesion, image: StreamedVolume) -> tuple[Scan, NDArray[np.float32]] | None:
+    """Return the window around a lesion and the scan's values at its `sampled_points`, unless any is not finite."""
+    affine = image.header.affine.copy()
+    window = window_around(lesion.box, image.shape, affine)
+    values = np.empty([len(planes) for planes in window], np.float32, order="F")
     points = sampled_points(image.shape)
     sample = np.empty(len(points[0]), np.float32)
-    has_third_value = [np.zeros(size, bool) for size in image.shape]
-    for piece in image:
-        piece.copy_points(points, sample)
-        for planes, part in zip(grids, parts, strict=True):
-            piece.copy_planes(planes, part)
-        values = piece.values.astype(np.float32)
-        for axis, span, others in piece.spans():
-            low, high = (np.expand_dims(each[axis][span], others) for each in (lowest, highest))
-            has_third_value[axis][span] |= ((values > low) & (values < high)).any(axis=others)
+    with np.errstate(over="ignore"):
+        for piece in image:
+            if not np.isfinite(piece.values.astype(np.float32)).all():
+                return None
+            piece.copy_planes(window, values)
+            piece.copy_points(points, sample)
 
-    inside, coarse, corners = parts
-    is_padded = is_padded_by_sample(coarse, corners, extremes)
-    if is_padded is None or sample.min() == sample.max() or any(map(may_have_gap, lowest, highest, has_third_value)):
-        return None
-    return inside, unlike_training_by_sample(sample, [Fault.PADDING] if is_padded else [], plan)
+    corner = [int(planes[0]) for planes in window]
+    box = tuple(slice(span.start - at, span.stop - at) for span, at in zip(lesion.box, corner, strict=True))
+    affine[:, 3] = affine @ [*corner, 1]
+    findings = image.header.findings
+    if lesion.has_others:
+        findings |= {NoticeCode.SEVERAL_LESIONS}
+    labels = np.zeros(values.shape, np.uint16)
+    return Scan(values[None], labels, affine, findings=findings, lesion=lesion._replace(box=box)), sample

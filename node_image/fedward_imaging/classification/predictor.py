@@ -16,7 +16,7 @@ from fedward_imaging.classification.heat_maps import HeatMap, class_direction, h
 from fedward_imaging.classification.inference import LinearClassifier, load_classifier
 from fedward_imaging.classification.lesion_window import read_window
 from fedward_imaging.classification.logistic import log_probabilities
-from fedward_imaging.classification.pictures import pictures_of_scan
+from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.voxels.findings import FINDINGS
@@ -112,7 +112,8 @@ class Predictor:
         if self._plan.data.lesion and (window := read_window(case, self._plan)):
             return window
         scan = self._read_whole(case)
-        return scan, unlike_training(scan.image, None, self._plan)
+        crop = crop_of_lesion(scan) if self._plan.data.lesion else None
+        return scan, unlike_training(scan.image, None, self._plan, crop)
 
     def _read_whole(self, case: Case) -> Scan | Images:
         channels = wanted_channels(self._plan.data)

@@ -9,7 +9,7 @@ A delivered bundle contains a copy of this file, so it imports only NumPy.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -55,9 +55,8 @@ def repair_channel(channel: NDArray[np.float32]) -> Repair:
     """Turn a channel's padding into background, and clip its extreme voxels. The order of its axes has no effect."""
     sample = _sample(channel)
     values = channel
-    # Each tool may have added its own padding.
-    while sample.size and (unpad := _padding_remover(values, _corners(values), sample)):
-        values = unpad(values)
+    while (unpadded := _without_padding(values, sample)) is not values:  # each tool may have added its own
+        values = unpadded
         sample = _sample(values)
     has_padding = values is not channel
     low, high = _usual_range(sample)
@@ -70,30 +69,6 @@ def repair_channel(channel: NDArray[np.float32]) -> Repair:
     clipped_share = float(np.mean(sample != np.clip(sample, lower, upper)))
     is_complete = clipped_share * _KEPT_DEVIATIONS**2 < 0.2
     return Repair(np.clip(values, lower, upper), has_padding, has_spikes=True, is_complete=is_complete)
-
-
-def is_padded_by_sample(
-    coarse: NDArray[np.float32], corners: NDArray[np.float32], extremes: NDArray[np.float32]
-) -> bool | None:
-    """Return `has_padding` for a volume that is not in memory, or None if that takes all voxels or it may have spikes.
-
-    Args:
-        coarse: The voxels on its `coarse_planes`.
-        corners: The voxels (2, 2, 2) in the corners of the box around its non-zero voxels.
-        extremes: Its lowest and highest value.
-    """
-    sample = np.sort(coarse[coarse != 0])
-    has_padding = False
-    while sample.size and (unpad := _padding_remover(corners, corners, sample)):
-        sample = np.sort(unpad(sample))
-        corners = unpad(corners)
-        has_padding = True
-        if not sample.all():  # with more zeros, the volume has other coarse planes and corners
-            return None
-    low, high = _usual_range(sample)
-    peaks = (_peak(extremes, sample, sign) for sign in (-1, 1))
-    has_far_values = low != high and any(peak > fence for peak, _, fence in peaks)
-    return None if has_far_values or _fence_of_dominant(corners, sample) is not None else has_padding
 
 
 def repair_image(image: NDArray[np.float32], channels: Sequence[int]) -> NDArray[np.float32]:
@@ -125,21 +100,15 @@ def is_dominated_by_spikes(channel: NDArray[np.float32]) -> bool:
 
     This finds those that are too many to be repaired, because they widen the usual range itself.
     """
-    fence = _fence_of_dominant(channel, _sample(channel))
-    if fence is None:
+    sample = np.abs(_sample(channel))
+    if not sample.size or (sample.max() <= 255 and _is_for_display(channel, sample)):
+        return False
+    fence = (1 + _FAR) * np.quantile(sample.astype(np.float64), 1 - _WIDEST_TAIL)
+    if _sum_of_squares(sample[sample > fence]) <= _sum_of_squares(sample) / 2:
         return False
     heights = np.abs(channel)
     places = np.nonzero(heights > fence)
     return _sum_of_squares(heights[places][_are_abrupt(heights, places)]) > _sum_of_squares(heights) / 2
-
-
-def _fence_of_dominant(values: NDArray[np.float32], sample: NDArray[np.float32]) -> np.float64 | None:
-    """Return the height above which voxels are extreme, if those make up most of the sample's sum of squares."""
-    sample = np.abs(sample)
-    if not sample.size or (sample.max() <= 255 and _is_for_display(values, sample)):
-        return None
-    fence = np.float64((1 + _FAR) * np.quantile(sample.astype(np.float64), 1 - _WIDEST_TAIL))
-    return None if _sum_of_squares(sample[sample > fence]) <= _sum_of_squares(sample) / 2 else fence
 
 
 def _sum_of_squares(values: NDArray[np.float32]) -> float:
@@ -147,18 +116,14 @@ def _sum_of_squares(values: NDArray[np.float32]) -> float:
     return float(np.einsum("i,i", flat, flat, dtype=np.float64))
 
 
-def coarse_planes(shape: Sequence[int], nonzero: int) -> list[NDArray[np.intp]]:
-    """Return the planes on which a channel is sampled. They are symmetric, so that a flip does not change them."""
-    dimensions = max(1, sum(length > 1 for length in shape))
-    step = max(1, math.ceil((nonzero / _SAMPLE) ** (1 / dimensions)))
-    halves = [np.arange((length - 1) // 2, -1, -step) for length in shape]
-    return [np.union1d(half, length - 1 - half) for half, length in zip(halves, shape, strict=True)]
-
-
 def _sample(values: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Return the sorted non-zero values on the coarse planes."""
-    if (nonzero := int(np.count_nonzero(values))) > _SAMPLE:
-        values = values[np.ix_(*coarse_planes(values.shape, nonzero))]
+    """Return the sorted non-zero values on a coarse grid, which is symmetric so that a flip does not change it."""
+    dimensions = max(1, sum(length > 1 for length in values.shape))
+    step = math.ceil((np.count_nonzero(values) / _SAMPLE) ** (1 / dimensions))
+    if step > 1:
+        halves = [np.arange((length - 1) // 2, -1, -step) for length in values.shape]
+        sides = [np.union1d(half, length - 1 - half) for half, length in zip(halves, values.shape, strict=True)]
+        values = values[np.ix_(*sides)]
     return np.sort(values[values != 0])
 
 
@@ -180,11 +145,11 @@ def _corners(values: NDArray[np.float32]) -> NDArray[np.float32]:
     return values[np.ix_(*ends)]
 
 
-def _padding_remover(
-    values: NDArray[np.float32], corners: NDArray[np.float32], sample: NDArray[np.float32]
-) -> Callable[[NDArray[np.float32]], NDArray[np.float32]] | None:
-    """Return a function that replaces a frequent value far from all others, if that is the lowest or fills a corner."""
-    for padding in np.union1d(corners, sample[:1]).tolist():
+def _without_padding(values: NDArray[np.float32], sample: NDArray[np.float32]) -> NDArray[np.float32]:
+    """Replace a frequent value that lies far from all others, if it is the lowest or fills a corner."""
+    if not sample.size:
+        return values
+    for padding in np.union1d(_corners(values), sample[:1]).tolist():
         if padding == 0 or (0 < padding <= 255 and _is_for_display(values, sample)):
             continue
         others = sample[sample != padding]
@@ -195,26 +160,20 @@ def _padding_remover(
             continue
         is_unsigned = low > -_NEAR * width
         if is_unsigned and padding < min(_LOWEST_STANDARDISED, min(low, 0) - _NEAR * width):
-            return lambda each: each.clip(0, None)  # also the rim that resampling has mixed with the padding
+            return values.clip(0, None)  # also the rim that resampling has mixed with the padding
         if padding < min(0, float(others[0]) - width / 2) or padding > high + _FAR * width:
-            return lambda each: np.where(each == padding, np.float32(0 if is_unsigned else low), each)
-    return None
+            return np.where(values == padding, np.float32(0 if is_unsigned else low), values)
+    return values
 
 
-def _peak(values: NDArray[np.float32], sample: NDArray[np.float32], sign: int) -> tuple[float, float, float]:
-    """Return the greatest height, the value from which heights count, and the height above which one is extreme."""
+def _limit(values: NDArray[np.float32], sample: NDArray[np.float32], sign: int) -> float | None:
+    """Return where to clip the high values, or with a `sign` of -1 the low ones; None if they need no clipping."""
     low, high = _usual_range(sample)
     # Counting from 0 keeps the background from being extreme in a scan whose other values are all alike.
     low, high = min(low, 0), max(high, 0)
     base = low if sign > 0 else high
     fence = (1 + _FAR) * (high - low)
     peak = sign * (float(values.max() if sign > 0 else values.min()) - base)
-    return peak, base, fence
-
-
-def _limit(values: NDArray[np.float32], sample: NDArray[np.float32], sign: int) -> float | None:
-    """Return where to clip the high values, or with a `sign` of -1 the low ones; None if they need no clipping."""
-    peak, base, fence = _peak(values, sample, sign)
     if not peak > fence:
         return None
     heights = sign * (values - np.float32(base))

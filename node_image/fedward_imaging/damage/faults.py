@@ -25,6 +25,20 @@ class Fault(StrEnum):
         return self in (Fault.PADDING, Fault.SPIKES)
 
 
+def faults_of_crop(crop: NDArray[np.float32], channel: NDArray[np.float32], *, has_window: bool) -> tuple[Fault, ...]:
+    """Return the damage that affects a crop of a channel, if that crop is scaled by itself.
+
+    A lesion's mask ends at a gap, so only the whole channel shows whether the scan goes on behind blank slices.
+    """
+    gaps = faults_of(channel, has_window=True) if has_blank_slices(crop) else ()
+    return (*gaps, *(fault for fault in faults_of(crop, has_window=has_window) if fault is not Fault.GAP))
+
+
+def has_blank_slices(channel: NDArray[np.float32]) -> bool:
+    """Return whether some or all slices of a channel (X, Y, Z) are blank."""
+    return bool(channel.min() == channel.max() or any(breaks_of(channel)))
+
+
 def faults_of(channel: NDArray[np.float32], *, has_window: bool) -> tuple[Fault, ...]:
     """Return the damage of a channel (X, Y, Z). Extreme values do no harm if it is clipped to a window, as CT is."""
     faults = [Fault.GAP] if any(each.is_gap for each in breaks_of(channel)) else []

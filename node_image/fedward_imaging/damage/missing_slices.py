@@ -58,7 +58,8 @@ def breaks_of(channel: NDArray[np.float32]) -> Iterator[Break]:
     for axis, others in enumerate(_OTHER_AXES):
         lowest = channel.min(axis=others)
         highest = channel.max(axis=others)
-        is_blank = _have_one_value(lowest, highest)
+        ranges = highest.astype(np.float64) - lowest
+        is_blank = ranges <= _ROUNDING * np.median(ranges)
         is_framed = _have_two_values(np.moveaxis(channel, axis, 0), lowest, highest) & ~is_blank
         is_blank |= is_framed
         if is_blank.all() or not is_blank.any():
@@ -75,18 +76,6 @@ def breaks_of(channel: NDArray[np.float32]) -> Iterator[Break]:
             is_line = channel.shape[2] == 1 and stop - start < _DIVIDING_LINE * len(is_blank)
             is_abrupt = is_inside or is_well_filled[beside].any()
             yield Break(axis, start, stop, is_gap=bool(is_inside and not is_line), is_abrupt=bool(is_abrupt))
-
-
-def may_have_gap(lowest: NDArray[np.float32], highest: NDArray[np.float32], has_third_value: NDArray[np.bool_]) -> bool:
-    """Return whether `breaks_of` could find a gap along an axis, given these facts about each of its slices."""
-    is_blank = _have_one_value(lowest, highest)
-    shown = np.flatnonzero(~is_blank)
-    return bool(shown.size and (is_blank | ~has_third_value)[shown[0] + 1 : shown[-1]].any())
-
-
-def _have_one_value(lowest: NDArray[np.float32], highest: NDArray[np.float32]) -> NDArray[np.bool_]:
-    ranges = highest.astype(np.float64) - lowest
-    return np.asarray(ranges <= _ROUNDING * np.median(ranges))
 
 
 def _have_two_values(

@@ -11,6 +11,8 @@ from fedward_protocol.datasets.channels import is_ct as is_ct
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
+UNNAMED_CHANNEL = "image"
+
 
 def plain_channel(name: str) -> str:
     """Return the normalised name of a channel, which is its key in `Case.images`.

@@ -8,8 +8,8 @@ from itertools import combinations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.damage.faults import Fault, faults_of
-from fedward_imaging.datasets.names import is_ct, wanted_channels
+from fedward_imaging.damage.faults import Fault, faults_of, faults_of_crop
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL, is_ct, wanted_channels
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
 from fedward_imaging.survey.measurements import Scale, scale_of
@@ -26,43 +26,38 @@ _LEAST_SHARE = 0.1
 """The smallest share of a scan's voxels, without the background, that must lie within the intensity window."""
 _LEAST_SPAN = 0.02
 """The smallest share of the intensity window that a scan's values must span."""
+_MEASURED_BY_CT = (-1500, 3100)
+"""The Hounsfield units from noisy air to metal. Padding lies below them."""
 
 
-def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64] | None, plan: Plan) -> list[str]:
+def unlike_training(
+    image: NDArray[np.float32], spacing: NDArray[np.float64] | None, plan: Plan, crop: NDArray[np.float32] | None = None
+) -> list[str]:
     """Return a sentence for each sign that a scan does not suit a model of either task.
 
     Args:
         image: (channels, X, Y, Z), as it was read.
         spacing: the voxel size in millimetres, with as many axes as the model; None for a model that takes any spacing.
         plan: the job that trained the model.
+        crop: the part of the image that a classifier of lesions sees. Damage elsewhere gets no warning.
     """
     names = wanted_channels(plan.data)
     channels = zip(names, image, normalization_of(plan), strict=True)
     absent = [names[index] for index in absent_channels(image, plan)]
-    warnings = [warning for each in channels if each[0] not in absent and (warning := _intensities(*each))]
+    warnings = [warning for each in channels if each[0] not in absent and (warning := _intensities(*each, plan))]
     if absent:
         found = ", ".join(name for name in names if name not in absent)
         warnings.append(
             f"the scan has no {', '.join(absent)}, so the result is from {found} alone and may be much less accurate; "
             "see the model's score without each channel in its report"
         )
-    scaled = zip(image, normalization_of(plan), strict=True)
-    faults = [faults_of(values, has_window=scaling.method == "window") for values, scaling in scaled]
-    warnings += _damage(names, faults, plan)
+    if crop is not None and not np.ptp(crop, axis=(1, 2, 3)).any():
+        warnings.append("the scan is blank in and around the lesion; check that the mask belongs to it")
+    warnings += _damage(names, image, crop, plan)
     warnings += _repeated_channels(names, image)
     if spacing is not None:
         warnings += _spacing(image.shape[1:], spacing, plan)
     return warnings
-
-
-def unlike_training_by_sample(sample: NDArray[np.float32], faults: Sequence[Fault], plan: Plan) -> list[str]:
-    """Return `unlike_training` for a classifier of one channel without an intensity window.
-
-    `sample` has the scan's values at its `sampled_points`, and must not be constant.
-    """
-    (name,) = wanted_channels(plan.data)
-    warning = _intensities(name, sample, normalization_of(plan)[0])
-    return [*([warning] if warning else []), *_damage([name], [faults], plan)]
 
 
 def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
@@ -70,12 +65,14 @@ def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
     return [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]
 
 
-def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization) -> str | None:
+def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization, plan: Plan) -> str | None:
     scale = scale_of(values)
     if scale is Scale.CONSTANT:
         return f"channel {name} has the same value in every voxel; export it again"
     if scaling.method != "window":  # each scan is scaled by itself, so its unit does not matter
-        if scale is Scale.HOUNSFIELD and not is_ct(name):
+        # A classifier of lesions has no window for CT either, so only its channel's name can rule CT out.
+        may_take_ct = is_ct(name) or (plan.data.lesion and name == UNNAMED_CHANNEL)
+        if scale is Scale.HOUNSFIELD and not may_take_ct:
             return f"the scan looks like a CT, but the model's channel is {name}; check that it was trained on CT"
         return None
     found = f"values from {values.min():.4g} to {values.max():.4g}"
@@ -90,16 +87,30 @@ def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization)
     return None
 
 
-def _damage(names: Sequence[str], faults: Sequence[Sequence[Fault]], plan: Plan) -> Iterator[str]:
+def _damage(
+    names: Sequence[str], image: NDArray[np.float32], crop: NDArray[np.float32] | None, plan: Plan
+) -> Iterator[str]:
     channels: dict[Fault, list[str]] = {}
-    for name, of_channel in zip(names, faults, strict=True):
-        for fault in of_channel:
+    for index, (name, scaling) in enumerate(zip(names, normalization_of(plan), strict=True)):
+        has_window = scaling.method == "window"
+        if crop is None:
+            faults = faults_of(image[index], has_window=has_window)
+        else:
+            is_bounded = has_window or _is_measured_ct(crop[index], image[index])
+            faults = faults_of_crop(crop[index], image[index], has_window=is_bounded)
+        for fault in faults:
             if not (fault.is_repairable and plan.training.robust_scaling):
                 channels.setdefault(fault, []).append(name)
     for fault, damaged in channels.items():
         subject = f"channel {damaged[0]}" if len(damaged) == 1 else f"each of the channels {', '.join(damaged)}"
         effect = "the result misses what lies there" if fault is Fault.GAP else "the model may get too little contrast"
         yield f"{subject} {fault}, so {effect}; export the scan again"
+
+
+def _is_measured_ct(crop: NDArray[np.float32], channel: NDArray[np.float32]) -> bool:
+    """Return whether a crop has only values that a CT measures. Beside soft tissue alone, air would seem extreme."""
+    lowest, highest = _MEASURED_BY_CT
+    return bool(lowest < crop.min() and crop.max() < highest) and scale_of(channel) is Scale.HOUNSFIELD
 
 
 def _misses_window(values: NDArray[np.float32], window: Normalization) -> bool:

@@ -1,6 +1,7 @@
 """Reading only a window of a scan gives the crop and the warnings of the whole scan, or no result at all."""
 
 import tracemalloc
+from dataclasses import replace
 
 import nibabel
 import numpy as np
@@ -9,7 +10,9 @@ from tests.unit.imaging.classification.factories import classifier_plan
 
 from fedward_imaging.classification.lesion_window import read_window
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
+from fedward_imaging.damage.faults import Fault
 from fedward_imaging.datasets.cases import Case, LesionLabels, Volume
+from fedward_imaging.datasets.lesions import masks_without_scans
 from fedward_imaging.datasets.voxels.scans import read_lesion
 from fedward_imaging.training.plausibility import unlike_training
 
@@ -21,15 +24,14 @@ LESION = LesionLabels({"organ": frozenset({1}), "tumour": frozenset({2})}, ("tum
 # Each change sets a part of the scan or of the mask to a value.
 USUAL = {
     "plain": [],
-    "padded": [("scan", np.s_[:9, :9], -3024)],
-    "padded twice": [("scan", np.s_[:9, :9], -3024), ("scan", np.s_[-9:, :9], -2000)],
-    "blank border": [("scan", np.s_[:5], 0), ("scan", np.s_[:, -4:], 0)],
+    "padded": [("scan", np.s_[:3, :3], -3024)],
+    "spike": [("scan", np.s_[1, 2, 3], 30000)],
     "equal lesions": [("mask", np.s_[:], 0), ("mask", np.s_[:2, -2:, :2], 2), ("mask", np.s_[-2:, :2, -2:], 2)],
 }
 UNUSUAL = {
     "NaN": [("scan", np.s_[1, 1, 1], np.nan)],
     "infinity": [("scan", np.s_[1, 1, 1], np.inf)],
-    "spike": [("scan", np.s_[1, 2, 3], 30000)],
+    "blank border": [("scan", np.s_[:5], 0), ("scan", np.s_[:, -4:], 0)],
     "many spikes": [("scan", np.s_[1:-1:2, 1:-1:3, 1:-1], 30000)],
     "high padding": [("scan", np.s_[:9, :9], 30000)],
     "gap": [("scan", np.s_[:, 11], -1000)],
@@ -54,6 +56,12 @@ def save(values, affine, path, random):
         image.header["pixdim"][1:4] = 1
     nibabel.save(image, path)
     return Volume(path)
+
+
+def case_of(scan, mask, folder):
+    for name, values in (("scan", scan), ("mask", mask)):
+        nibabel.save(nibabel.Nifti1Image(values, np.eye(4)), folder / f"{name}.nii")
+    return Case("case", {"image": Volume(folder / "scan.nii")}, Volume(folder / "mask.nii"), lesion=LESION)
 
 
 def random_case(folder, seed, changes=(), ending=".nii", shift=0):
@@ -85,7 +93,57 @@ def test_a_window_gives_the_crop_and_the_warnings_of_the_whole_scan(tmp_path, ki
         assert np.array_equal(crop_of_lesion(window), crop_of_lesion(whole))
         assert pictures_of_scan(window, PLAN).equal(pictures_of_scan(whole, PLAN))
         assert window.findings == whole.findings
-        assert warnings == unlike_training(whole.image, None, PLAN)
+        assert warnings == unlike_training(whole.image, None, PLAN, crop_of_lesion(whole))
+
+
+@pytest.mark.parametrize(
+    ("part", "value", "expected", "is_streamed"),
+    [
+        (np.s_[:20, :20], -3024, [], True),
+        (np.s_[:20, :20], -2000, [], True),
+        (np.s_[5, 5, 5], 30000, [], True),
+        (np.s_[:, :, 5], -1000, [], True),
+        (np.s_[:30, :30], -3024, [Fault.PADDING], True),
+        (np.s_[28, 28, 28], 30000, [Fault.SPIKES], True),
+        (np.s_[:, :, 36:50], -1000, [Fault.GAP], False),
+        (np.s_[:, :, 36:], -1000, [], False),
+        (np.s_[20:45, 20:45, 20:45], -3024, ["blank in and around"], False),
+    ],
+)
+def test_a_ct_gets_a_warning_only_for_damage_that_reaches_the_crop(tmp_path, part, value, expected, is_streamed):
+    random = np.random.default_rng(0)
+    scan = random.choice([-1000, 40], (60, 60, 60)) + random.normal(0, 30, (60, 60, 60))
+    scan[part] = value
+    mask = np.zeros(scan.shape, np.uint8)
+    mask[30:36, 30:36, 30:36] = 2
+    case = case_of(scan, mask, tmp_path)
+
+    whole = read_lesion(case, ["image"])
+    warnings = unlike_training(whole.image, None, PLAN, crop_of_lesion(whole))
+
+    assert all(words in warning for words, warning in zip(expected, warnings, strict=True))
+    found = read_window(case, PLAN)
+    assert (found and found[1]) == (warnings if is_streamed else None)
+
+
+def test_gas_beside_a_lesion_in_soft_tissue_is_no_damage(tmp_path):
+    scan = np.random.default_rng(0).normal(40, 10, (60, 60, 60))
+    scan[:15] -= 1040
+    scan[24:30, 24:30, 24:36] = -1000
+    mask = np.zeros(scan.shape, np.uint8)
+    mask[30:36, 30:36, 30:36] = 2
+    assert read_window(case_of(scan, mask, tmp_path), PLAN)[1] == []
+
+
+@pytest.mark.parametrize(
+    ("channel", "scaling", "count"),
+    [("adc", {"method": "zscore"}, 1), ("ct", {"method": "window", "lower": -1000, "upper": 400}, 0)],
+)
+def test_the_unit_of_a_streamed_ct_is_checked(tmp_path, channel, scaling, count):
+    plan = classifier_plan(channels=[channel], lesion="tumour", patch=[28, 28, 3], normalization=[scaling])
+    case = random_case(tmp_path, 4)
+    _, warnings = read_window(replace(case, images={channel: case.images["image"]}), plan)
+    assert len(warnings) == count
 
 
 def test_a_mask_that_lies_elsewhere_gives_no_window(tmp_path):
@@ -110,10 +168,10 @@ def test_memory_does_not_grow_with_the_number_of_slices(tmp_path):
         scan = np.random.default_rng(0).integers(-1000, 100, (128, 128, slices), np.int16)
         mask = np.zeros(scan.shape, np.uint8)
         mask[:9, :9, :9] = mask[-1, -1, -1] = 2
-        for values, path in zip((scan, mask), case.files, strict=True):
-            nibabel.save(nibabel.Nifti1Image(values, np.eye(4)), path)
+        case = case_of(scan, mask, tmp_path)
         tracemalloc.start()
         try:
+            assert masks_without_scans(tmp_path, [case], [], {}).labels == {"foreground": {2}}
             assert read_window(case, PLAN)
             peaks.append(tracemalloc.get_traced_memory()[1])
         finally:
