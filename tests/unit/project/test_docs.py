@@ -11,9 +11,12 @@ from hack.releases import RELEASES
 from mkdocs.commands.build import build
 from mkdocs.config import load_config
 from tests import releases
+from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator import reasons as operator_reasons
+from fedward_operator.api.job import FederatedJob
 from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.hub.planning import configured, resolve
 from fedward_protocol.datasets.inspection import Obstacle, Problem
 from fedward_protocol.reasons import Reason
 from fedward_server.state import Phase
@@ -241,6 +244,14 @@ def test_every_policy_in_the_documentation_is_valid():
     assert {"hospital-admin.md", "train.md"} <= {page for page, _ in found}
     for _, spec in found:
         SitePolicySpec.model_validate(spec)
+
+
+def test_the_readmes_job_gets_a_plan_with_secure_aggregation():
+    (document,) = blocks(ROOT / "README.md")
+    document["metadata"]["uid"] = "0123456789"
+    names = document["spec"]["sites"]["names"]
+    job, _ = configured(FederatedJob.model_validate(document), dict.fromkeys(names, statistics()), has_gpu=True)
+    assert resolve(job, {name: {} for name in names}, None, "example.org").aggregation.is_secure
 
 
 def test_the_manuals_code_for_lightning_is_that_of_the_tested_example():
