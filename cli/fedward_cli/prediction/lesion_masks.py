@@ -13,7 +13,14 @@ from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.output import PROBABILITIES, VOLUMES, first_file, journal_of
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Legend, Volume
 from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.lesions import find_masks, lesion_labels, masks_without_scans, names_of_mask, with_masks
+from fedward_imaging.datasets.lesions import (
+    find_masks,
+    has_folders_of,
+    lesion_labels,
+    masks_without_scans,
+    names_of_mask,
+    with_masks,
+)
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.record.versions import file_version
 from fedward_imaging.io.formats import ending_of
@@ -81,7 +88,7 @@ class LesionMasks:
             )
         self._is_given = bool(given)
         if not any(case.label or case.masks for case in self._cases.values()):
-            raise InputError(f"--masks {folder}: has the mask of none of the scans; name each mask like its scan")
+            raise InputError(f"--masks {folder}: has the mask of none of the scans; name masks and folders like theirs")
 
     @property
     def settings(self) -> object:
@@ -186,5 +193,6 @@ def _paired_by_name(root: Path, scans: Sequence[Case], predicted: Labels) -> Fol
     for scan in scans:
         stem = _short_name(scan)
         own = by_name[scan.name] or (by_name[stem] if stems_of_scans[stem] == 1 else [])
+        own = [mask for mask in own if has_folders_of(scan, Path(mask.name).relative_to(root))]
         paired += [replace(mask, images=scan.images) for mask in own]
     return replace(folder, cases=tuple(paired))

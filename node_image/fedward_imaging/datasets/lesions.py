@@ -10,7 +10,7 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels
 from fedward_imaging.datasets.description import DESCRIPTION, find_description, read_description
 from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.discovery.masks import without_label_word
+from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, without_label_word
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.legend.resolve import with_legend
 from fedward_imaging.datasets.names import stem_of
@@ -69,6 +69,13 @@ def names_of_mask(path: Path) -> set[str]:
     """Return the names that a mask's scan may have. `path` is relative to the folder of the masks."""
     stems = {stem_of(path.name), stem_of("_".join(path.parts))}
     return stems | set(map(without_label_word, stems))
+
+
+def has_folders_of(scan: Case, mask: Path) -> bool:
+    """Return whether a scan's path or name has each folder of a mask's relative path, which may name a patient."""
+    own = {part for path in scan.image_files for part in path.absolute().parts}
+    named = (part for part in mask.parent.parts if part.lower() not in (*MASK_FOLDERS, "labelstr", "labelsts"))
+    return all(part in own or f"_{scan.name}_".startswith(f"_{part}_") for part in named)
 
 
 def with_masks(cases: Sequence[Case], segmented: Folder, lesion: str) -> list[Case]:
