@@ -88,7 +88,8 @@ class LesionMasks:
             )
         self._is_given = bool(given)
         if not any(case.label or case.masks for case in self._cases.values()):
-            raise InputError(f"--masks {folder}: has the mask of none of the scans; name masks and folders like theirs")
+            remedy = "name each mask like its scan, and any subfolder like the scan's folder"
+            raise InputError(f"--masks {folder}: has the mask of none of the scans; {remedy}")
 
     @property
     def settings(self) -> object:

@@ -72,10 +72,16 @@ def names_of_mask(path: Path) -> set[str]:
 
 
 def has_folders_of(scan: Case, mask: Path) -> bool:
-    """Return whether a scan's path or name has each folder of a mask's relative path, which may name a patient."""
-    own = {part for path in scan.image_files for part in path.absolute().parts}
-    named = (part for part in mask.parent.parts if part.lower() not in (*MASK_FOLDERS, "labelstr", "labelsts"))
-    return all(part in own or f"_{scan.name}_".startswith(f"_{part}_") for part in named)
+    """Return whether a scan's path has the folders of a mask's relative path, which may name a patient and a visit.
+
+    They must come in the same order, as folders or at the start of the file's name.
+    """
+    named = [part for part in mask.parent.parts if part.lower() not in (*MASK_FOLDERS, "labelstr", "labelsts")]
+    for path in scan.image_files:
+        remaining = iter(path.absolute().parts)
+        if all(part in remaining for part in named) or f"{stem_of(path.name)}_".startswith("_".join([*named, ""])):
+            return True
+    return not named
 
 
 def with_masks(cases: Sequence[Case], segmented: Folder, lesion: str) -> list[Case]:

@@ -45,7 +45,7 @@ class Slice:
 
 
 class StreamedVolume:
-    """A volume whose file is read anew for each iteration. `header` has no voxels, and `shape` is on RAS axes."""
+    """A volume whose file is read again for each iteration. `header` has no voxels, and `shape` is on RAS axes."""
 
     def __init__(self, path: Path, header: ImageFile) -> None:
         self._path = path

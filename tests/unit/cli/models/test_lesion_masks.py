@@ -155,15 +155,18 @@ def test_the_script_crops_a_picture_as_predict_does(tmp_path, monkeypatch, has_p
     assert result.classes["shape"].probabilities == pytest.approx(expected["shape"]["probabilities"], abs=1e-5)
 
 
-@pytest.mark.parametrize("folder", ["p1", "p1/masks", "labelsTs/p1"])
-def test_a_mask_in_a_patients_folder_serves_only_that_patient(bundle, site, tmp_path, folder):
-    for kind, place in (("scans", "new/p1"), ("scans", "new/p2"), ("masks", f"drawn/{folder}")):
+@pytest.mark.parametrize(
+    ("folder", "patient", "other"),
+    [("p1", "p1", "p2"), ("p1/masks", "p1", "p2"), ("labelsTs/p1", "p1", "p2"), ("1/2", "1/2", "2/1")],
+)
+def test_a_mask_in_a_patients_folder_serves_only_that_patient(bundle, site, tmp_path, folder, patient, other):
+    for kind, place in (("scans", f"new/{patient}"), ("scans", f"new/{other}"), ("masks", f"drawn/{folder}")):
         (tmp_path / place).mkdir(parents=True)
         shutil.copy(site / kind / "plain.nii", tmp_path / place / "scan.nii")
     options = {"masks": tmp_path / "drawn", "labels": {"tumour": 2}}
 
-    (own,) = api.predict(bundle, tmp_path / "new/p1/scan.nii", out=tmp_path / "own", **options).scans
+    (own,) = api.predict(bundle, tmp_path / f"new/{patient}/scan.nii", out=tmp_path / "own", **options).scans
 
     assert own.classes
     with pytest.raises(InputError, match="none of the scans"):
-        api.predict(bundle, tmp_path / "new/p2/scan.nii", out=tmp_path / "other", **options)
+        api.predict(bundle, tmp_path / f"new/{other}/scan.nii", out=tmp_path / "other", **options)
