@@ -98,6 +98,30 @@ async def test_many_healthy_scans_of_one_patient_are_no_group(site):
     assert FALSE_LESIONS not in measures((await leaves(site, **cohort)).metrics)
 
 
+async def test_many_ill_scans_of_one_patient_are_no_group(site):
+    cohort = [FALSE_ALARM] * 10 + [FOUND] * 5
+    assert "dice" in (await leaves(site, tumour=cohort)).metrics
+    assert not (await leaves(site, tumour=cohort, patients=[*range(10), *[10] * 5])).metrics
+
+
+async def test_healthy_visits_of_ill_patients_do_not_hide_the_only_healthy_patient(site):
+    cohort = [FOUND] * 10 + [HEALTHY] * 6
+    assert FALSE_LESIONS in (await leaves(site, tumour=cohort, patients=[*range(10), *range(6)])).metrics
+    left = await leaves(site, tumour=cohort, patients=[*range(10), *range(5), 10])
+    assert FALSE_LESIONS not in measures(left.metrics)
+
+
+async def test_no_count_shows_that_one_patient_lacks_a_region(site):
+    left = await leaves(site, liver=[FOUND] * 12, cyst=[FOUND, HEALTHY] * 6, tumour=[FOUND] * 11 + [HEALTHY])
+    assert "sensitivity_tumour" in left.metrics
+    assert {mean.count for name, mean in left.metrics.items() if name.endswith("_tumour")} == {12}
+
+
+async def test_one_patients_false_lesions_do_not_follow_from_the_sum_over_regions(site):
+    left = await leaves(site, liver=[TWO_FALSE] * 12, tumour=[TWO_FALSE] + [FOUND] * 11)
+    assert [name for name in left.metrics if name.startswith(FALSE_LESIONS)] == ["false_lesions_liver"]
+
+
 async def test_a_rare_region_does_not_follow_from_the_scores_of_all_regions(site):
     cohort = {"liver": [FOUND] * 12, "spleen": [FOUND] * 12, "tumour": [TWO_FALSE] + [HEALTHY] * 11}
     left = await leaves(site, **cohort)

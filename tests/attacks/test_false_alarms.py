@@ -86,6 +86,13 @@ async def test_the_only_patient_with_two_regions_does_not_follow_from_the_region
     assert len((await leaves(site, rows[1:], trainer)).metrics) == 6
 
 
+async def test_an_earlier_trainers_only_real_distance_stays_if_every_dice_is_0(site):
+    new_job(site, classifies=False)
+    sent = trainers_evaluation(site, per_case({"dice": [0.0] * 12, "hd95": [41.5] + [373.13] * 11}))
+    sent.summaries.ClearField("group_sizes")
+    assert set((await released(site, sent, min_cases=5)).metrics) == {"dice"}
+
+
 async def test_missed_patients_count_so_that_a_failing_model_is_reported(site):
     left = await leaves(site, patients(4, "tumour") + [{"tumour": 0.0}] * 8)
     assert left.metrics["dice"].count == 12

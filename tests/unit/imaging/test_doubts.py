@@ -35,6 +35,11 @@ def test_a_small_site_sends_no_scan_profile_however_many_scans_it_has(patients, 
     assert site_profile(features(100), [str(number % patients) for number in range(100)]).any() == leaves
 
 
+def test_a_mean_that_is_rounded_to_0_does_not_keep_its_sign():
+    centred = np.tile([[1.0], [-1.0]], (10, FEATURES))
+    assert site_profile(centred - 0.1).tobytes() == site_profile(centred + 0.1).tobytes()
+
+
 def test_a_patient_with_many_scans_counts_once():
     own, repeated = features(20), [*range(20), *[0] * 200]
     assert np.array_equal(site_profile(own[repeated], list(map(str, repeated))), site_profile(own))

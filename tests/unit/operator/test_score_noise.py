@@ -63,3 +63,9 @@ def test_a_policy_can_require_noise_also_at_an_external_site(epsilon, reasons, e
     privacy = Privacy.model_validate({"evaluation": {"maxEpsilon": 3}})
     rejected = violates_privacy(shared_plan(colluding=0, evaluation=evaluation), privacy, "west")
     assert [each.reason for each in rejected] == reasons
+
+
+def test_noise_on_the_scores_alone_does_not_admit_training_under_a_patient_budget():
+    privacy = Privacy.model_validate({"patientBudget": {"epsilon": 8}})
+    rejected = violates_privacy(plan_for(site(), evaluation=NOISE), privacy)
+    assert [each.reason for each in rejected] == ["DifferentialPrivacyRequired"]

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from tests.unit.node.factories import make_plan
 
+from fedward_protocol.plan import FedAvg
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.secure_aggregation import FixedPoint, exponents, weight_cap
 from fedward_protocol.tensors import TensorFile, write_tensors
@@ -44,3 +45,14 @@ def test_a_small_variance_of_a_pretrained_encoder_survives_at_a_small_site(tmp_p
     # Times the squared unit, the error stays below the 1e-5 that batch normalisation adds to a variance.
     assert numbers.decode("bn.running_var", words, 20) == pytest.approx(1e-5, abs=1e-5 / 3**2)
     assert exponents(model) == [10, 5]  # for a round that version 0.8 has opened
+
+
+def test_the_weight_shares_its_mask_with_no_other_number(tmp_path):
+    write_tensors(tmp_path / "model", {"bias": np.float32([1, 2, 3])})
+    model = TensorFile(tmp_path / "model")
+    plan = make_plan().model_copy(update={"aggregation": FedAvg(secure=True, weight_exponent=0.5)})
+    numbers = FixedPoint(plan, model.layout, exponents(model))
+
+    # Word 0 is the number of cases. If two numbers had the same word, subtracting them would cancel their masks.
+    assert [numbers.word("bias", index) for index in range(3)] == [1, 2, 3]
+    assert numbers.weight_word == 4

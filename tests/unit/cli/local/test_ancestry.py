@@ -3,6 +3,7 @@
 import json
 import shutil
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 from tests.unit.autoconfig.test_inheritance import PICTURES, planned
@@ -11,7 +12,7 @@ from tests.unit.protocol.test_job_token import job_token
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import lineage_of
-from fedward_cli.local.ancestry import adopt_cohorts
+from fedward_cli.local.ancestry import adopt_cohorts, earlier_cases
 from fedward_cli.local.cohorts import ensure_key, key_file
 from fedward_cli.local.erasure import erase_departed
 from fedward_cli.study.patients import in_run
@@ -72,6 +73,12 @@ async def test_a_site_that_skipped_a_job_recognises_its_patients(
     assert (member.part, member.image, bool(member.patient)) == ("training", SCAN, by_name)
     assert [each.sites for each in third.read_plan().ancestors] == [("south",), ("north",)]
     assert await inherited(second) == ()
+
+
+@pytest.mark.parametrize("data", ["/data/north", "/data/new"])
+async def test_a_comparison_expects_the_cases_that_the_gateway_inherits(first, tmp_path, data):
+    second = begin(tmp_path / "second", "north", data, first)
+    assert earlier_cases(first.model, "north", Path(data)).members == await inherited(second)
 
 
 async def test_the_record_of_use_outlives_the_earlier_folder_and_its_fingerprints_do_not(first, tmp_path):

@@ -418,3 +418,8 @@ def test_the_released_readers_of_splits_still_work(root):
     assert len(fold_notices(Description(root))) == 1
     assert suspect_of(root, root / "test.txt").kind is Kind.SPLIT
     assert ("c20", "test") in mentions_in(json.dumps(LISTS))
+
+
+@pytest.mark.parametrize(("listed", "warnings"), [(TRAIN, 1), (NAMES, 0)])
+def test_a_doubtful_training_list_gets_a_warning_if_other_cases_train_too(root, listed, warnings):
+    assert read(root, {"meier_train.txt": listed}) == (DRAWN, warnings)

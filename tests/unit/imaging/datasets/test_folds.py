@@ -1,15 +1,16 @@
 """The folds of a cross-validation are a partition of a site's patients."""
 
+import json
 from itertools import combinations
 
 import pytest
-from tests.unit.imaging.datasets.sites import nnunet
+from tests.unit.imaging.datasets.sites import nnunet, split_of
 
 from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.split import split_cases
-from fedward_protocol.datasets.patient_split import Folds
+from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, validation_patients
 from fedward_protocol.plan import Data, Fold
 
 
@@ -39,6 +40,21 @@ def test_two_groups_that_pass_min_cases_differ_by_at_least_as_many_patients(coun
         _, tests, validations = held_out(size, count)
         released = [each for each in tests + validations if len(each) >= min_cases]
         assert min(len(one ^ other) for one, other in combinations(released, 2)) >= min_cases
+
+
+def test_no_fold_nearly_repeats_the_held_out_patients_of_an_ordinary_job():
+    patients, tests, _ = held_out(51, 5)
+    ordinary = [validation_patients(patients, patients, 0.2, seed=0), reserve_for_test(patients, patients, 10, seed=0)]
+    assert min(len(test ^ other) for test in tests for other in ordinary) >= 5
+
+
+def test_no_fold_uses_another_visit_of_a_declared_test_patient(tmp_path):
+    nnunet(tmp_path, ["p0_a", "p0_b", "p1_a", "p1_b", "p2_a", "p3_a", "p4_a", "p5_a"], patientPattern="(p.)")
+    (tmp_path / "split.json").write_text(json.dumps({"test": ["p0_a", "p1_a"]}))
+    for number in (1, 2):
+        split = split_of(tmp_path, fold=Fold(number=number, count=2), validation_fraction=0.4)
+        assert sorted(split.training + split.validation + split.test) == ["p2_a", "p3_a", "p4_a", "p5_a"]
+        assert len(split.test) == 2
 
 
 def test_near_copies_share_a_fold_also_if_another_fold_stays_empty(tmp_path):

@@ -103,6 +103,11 @@ def test_declared_patients_keep_the_split_of_their_names(tmp_path):
     assert len(found.near_copies.pairs) == 8
 
 
+def test_a_near_copy_without_a_patient_stays_with_its_declared_original(tmp_path):
+    found = checked(write_pictures(tmp_path, twins(4), patientPattern=r"(a\d)"))
+    assert divided(splits_of(found)) == []
+
+
 def test_the_scans_of_one_declared_patient_give_no_warning(tmp_path):
     found = checked(write_pictures(tmp_path, twins(), patientPattern=r"(\d+)"))
     assert "NearCopies" not in {each.code for each in found.notices()}

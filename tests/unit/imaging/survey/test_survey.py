@@ -46,6 +46,13 @@ def test_statistics_are_those_that_the_data_was_drawn_from(tmp_path):
     assert [(label.name, label.value, label.cases) for label in found.labels] == [("liver", 1, 6), ("tumour", 2, 6)]
 
 
+def test_intensities_are_rounded_to_the_third_digit_of_their_deviation(tmp_path):
+    [channel] = survey(site(tmp_path, change=lambda image: image * 3.21)).statistics.channels
+    values = [channel.mean, channel.std, channel.lower, channel.upper]
+    assert 10 < channel.std < 100
+    assert values == [round(value, 1) for value in values]
+
+
 def test_threads_copies_and_unusable_cases_do_not_change_the_statistics(tmp_path):
     before = survey(site(tmp_path)).statistics
     site(tmp_path, ["stray"], liver(9), change=lambda image: image * 2)

@@ -169,12 +169,29 @@ def test_folds_test_each_patient_once_and_leave_a_declared_test_untouched(data, 
     assert sorted(tested) == (EXPECTED["training"] if has_split else NAMES[3:])
 
 
+def test_an_opt_out_moves_no_other_patient_into_another_fold(tmp_path):
+    def tested(folder, opted_out):
+        write_file(folder / "opt-out.txt", "\n".join(opted_out))
+        return federation_at(folder, test_fraction=None, fold=Fold(number=1, count=2)).split(NAMES, NAMES).test
+
+    before = tested(tmp_path / "before", [])
+    assert tested(tmp_path / "after", before[:4]) == before[4:]
+
+
 def test_folds_of_a_continued_job_divide_only_its_earlier_test(data, cohort):
     (data / "split.json").unlink()
     first = names_in(federation_at(data, test_fraction=0.4).cases())
     continue_job(cohort)
     folds = (federation_at(data, test_fraction=None, fold=Fold(number=number, count=2)) for number in (1, 2))
     assert sorted(name for each in folds for name in names_in(each.cases())["test"]) == first["test"]
+
+
+@pytest.mark.parametrize("held_out", ["validation", "test"])
+@pytest.mark.parametrize(("is_external", "part"), [(False, "training"), (True, "unused")])
+def test_a_patient_who_trained_one_of_two_earlier_models_is_not_scored(tmp_path, held_out, is_external, part):
+    members = tuple(Member(pseudonym(KEY, "scan"), pseudonym(KEY, "ann"), each) for each in (held_out, "training"))
+    enrolment = Enrolment(tmp_path, has_test=True, is_external=is_external)
+    assert enrolment.predict([Candidate("scan", "ann", "test")], EarlierCases(KEY, members)) == [part]
 
 
 def test_a_former_external_site_can_join_the_training(data, cohort):

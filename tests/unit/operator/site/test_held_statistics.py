@@ -118,6 +118,10 @@ async def test_new_test_patients_hide_no_withdrawal_because_the_statistics_omit_
     assert await hospital.inspect(59, ill=17, tested=20) == 18
 
 
+async def test_new_test_patients_and_further_visits_together_hide_no_withdrawal(hospital):
+    assert await hospital.inspect(59, ill=17, cases=70, tested=20) == 18
+
+
 async def test_joining_the_patients_of_the_same_scans_hides_no_withdrawal(hospital):
     assert await hospital.inspect(30, ill=17, cases=59) == 18
 

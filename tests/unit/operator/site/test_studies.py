@@ -18,9 +18,10 @@ from fedward_operator.site.reconciler import SiteJobReconciler
 from fedward_operator.site.studies import study_annotation
 from fedward_operator.site.study_terms import study_digest
 from fedward_operator.site.views import view_site_job
-from fedward_protocol.plan import JobIdentity
+from fedward_protocol.plan import JobIdentity, Rounds
 
 RUNS, WAITS = "PolicyAllows", "ApprovalPending"
+NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 1}
 
 
 class Hospital(Api):
@@ -131,6 +132,22 @@ async def test_jobs_wait_again_when_the_approval_ends_and_do_not_cover_each_othe
     assert [await hospital.verdict(name) for name in ("second", "third")] == [WAITS, WAITS]
     assert hospital.records("first")["study_ended"]["by"] == by
     assert list(hospital.records("second")) == ["approved", "withdrawn"]
+
+
+async def test_an_expired_approval_covers_no_job_even_before_its_status_is_updated(hospital):
+    hospital.now += timedelta(days=2)
+    hospital.submit("third")
+    assert await hospital.verdict("third") == WAITS
+    assert "approved" not in hospital.records("third")
+
+
+@pytest.mark.parametrize(("filters", "verdict"), [([], RUNS), ([NOISE], WAITS)])
+async def test_more_rounds_need_a_person_if_the_policy_adds_noise_to_each(hospital, filters, verdict):
+    rules = offering(approval="manual", privacy={"requiredFilters": filters})
+    hospital.caches.policies.put(resource("policy", rules))
+    hospital.submit("same")
+    hospital.submit("longer", rounds=Rounds(count=30, quorum=1, deadline_s=60, grace_s=1))
+    assert [await hospital.verdict(name) for name in ("same", "longer")] == [RUNS, verdict]
 
 
 async def test_a_completed_job_keeps_its_record_but_gets_no_further_attempt(hospital):

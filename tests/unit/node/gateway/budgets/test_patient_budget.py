@@ -241,3 +241,8 @@ async def test_a_spent_budget_stays_spent_for_the_same_patients_under_any_name(s
     assert [fits("all"), fits("young", ("all",))] == [Reason.BUDGET_SPENT] * 2
     ledger.rename("all", "renamed")
     assert fits("renamed") is Reason.BUDGET_SPENT
+
+
+async def test_the_total_of_the_filters_includes_the_datasets_of_the_same_patients(site, ledger):
+    tokens = [site.token(dataset="all"), site.token(dataset="young", same_patients=("all",))]
+    assert [ledger.charge_update(token, 1, "a", "a", Cost(pure=3), (0, 0))[0] for token in tokens] == [3, 6]
