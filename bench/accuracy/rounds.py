@@ -25,6 +25,7 @@ from bench.commands import FEDWARD, cpu_seconds
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.splits.split import divide
+from fedward_protocol.pretrained import MOBILENET_V3
 
 NNUNET = "nnunet"
 LONGEST = "longest"
@@ -42,7 +43,7 @@ class Size:
         side: The pictures' pixels along each axis.
         filters: The channels of the U-Net's stages, of which nnU-Net plans as many.
         rounds: The rounds of the longest arm.
-        slice_steps: A site's steps in each of these rounds for the pretrained network.
+        slice_steps: A site's steps in each of these rounds for the longest training of the pretrained network.
     """
 
     side: int
@@ -54,7 +55,7 @@ class Size:
 
 
 SIZES = {
-    "small": Size(48, (8, 16, 32, 64), batch_size=2, rounds=60, slice_steps=44, device="cpu"),
+    "small": Size(48, (8, 16, 32, 64), batch_size=2, rounds=60, slice_steps=90, device="cpu"),
     "real": Size(192, (32, 64, 128, 256, 512, 512), batch_size=32, rounds=260, slice_steps=_ROUND_STEPS, device="cuda"),
 }
 
@@ -64,14 +65,17 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     full = {"model.auto.effort": "full", "rounds.count": size.rounds}
     unet = full | {"model.network.name": "DynUNet", "model.network.args.filters": size.filters}
     unet |= {"training.batchSize": size.batch_size}
+    # Pictures of the small size would get another network and more steps than real ones do.
+    pretrained = {"model.network.name": "MobileNetUNet", "model.network.pretrained": MOBILENET_V3.name}
     return {
-        "quick": {"model.auto.effort": "quick"},
+        "quick": pretrained | {"model.auto.effort": "quick", "rounds.count": 30, "training.localSteps": 18},
         "short": unet | {"training.localSteps": 20},
         "medium": unet | {"training.localSteps": 80},
         LONGEST: unet | {"training.localSteps": _ROUND_STEPS},
         "long-rounds": unet | {"training.localSteps": 1282, "rounds.count": size.rounds // 4},
         "other-seed": unet | {"training.localSteps": _ROUND_STEPS, "seed": 1},
-        "pretrained": full | {"training.localSteps": size.slice_steps},
+        "pretrained": full | pretrained | {"training.localSteps": size.slice_steps // 3},
+        "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
     }
 
 
