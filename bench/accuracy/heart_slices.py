@@ -30,10 +30,10 @@ def write_sites(source: Path, folder: Path, side: int) -> Sites:
         shutil.rmtree(partial, ignore_errors=True)
         for hospital in hospitals_in(source):
             masks = sorted(hospital.glob("labelsTr/*.nii.gz"))
-            tested = sorted({_patient(mask.name) for mask in masks})[::_TESTED_EVERY]
+            tested = sorted({patient_of(mask.name) for mask in masks})[::_TESTED_EVERY]
             description = json.loads((hospital / "dataset.json").read_text()) | {"file_ending": ".png"}
             for mask in masks:
-                site = partial / (TEST if _patient(mask.name) in tested else _SITES[hospital.name])
+                site = partial / (TEST if patient_of(mask.name) in tested else _SITES[hospital.name])
                 _write_slices(mask, site, side)
                 (site / "dataset.json").write_text(json.dumps(description))
         partial.rename(folder)
@@ -49,11 +49,11 @@ def dice_by_patient(test: Path, predictions: Path) -> dict[str, float]:
     for name, pairs in volumes.items():
         for label in LABELS:
             drawn, found = np.stack(pairs, axis=1) == label
-            scores[_patient(name)].append(2 * np.sum(drawn & found) / (drawn.sum() + found.sum()))
+            scores[patient_of(name)].append(2 * np.sum(drawn & found) / (drawn.sum() + found.sum()))
     return {patient: fmean(values) for patient, values in scores.items()}
 
 
-def _patient(name: str) -> str:
+def patient_of(name: str) -> str:
     return name.partition("_")[0]
 
 

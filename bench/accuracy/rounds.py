@@ -2,13 +2,17 @@
 
 `python -m bench rounds DATA [OUT [SIZE [ARMS]]]` takes the folder of the public data. SIZE is `small`, which two cores
 can train, or `real`, which needs a GPU. ARMS are shell patterns, such as `nnunet,long*`. OUT keeps every training, so
-the command resumes, and it reports all arms that have finished there.
+the command resumes, and it reports all arms that have finished there. The test scores whole volumes. The validation is
+each program's own, which scores single slices and is therefore lower.
 """
 
 from __future__ import annotations
 
+import csv
 import json
+import math
 import sys
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,7 +23,7 @@ from scipy import stats
 
 from bench import Row
 from bench.accuracy.data_sets import Sites, files_of
-from bench.accuracy.heart_slices import LABELS, TEST, dice_by_patient, write_sites
+from bench.accuracy.heart_slices import LABELS, TEST, dice_by_patient, patient_of, write_sites
 from bench.accuracy.hospitals import DATA, is_among
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
@@ -31,7 +35,14 @@ NNUNET = "nnunet"
 LONGEST = "longest"
 _ROUND_STEPS = 321
 """A real plan's steps in a round at 13 sites. At three sites they are four times as many."""
-_TARGETS = [(LONGEST, "quick", 0.0), (LONGEST, NNUNET, -0.01), ("long-rounds", LONGEST, -0.005)]
+_TARGETS = [
+    (LONGEST, "quick", 0.0),
+    (LONGEST, NNUNET, -0.01),
+    ("long-rounds", LONGEST, -0.005),
+    ("no-momentum", LONGEST, -0.005),
+    ("pretrained-long", "quick", 0.0),
+    ("pretrained-long", LONGEST, 0.0),
+]
 """Two arms, and the least difference in Dice that the first should have from the second."""
 
 
@@ -65,6 +76,7 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     full = {"model.auto.effort": "full", "rounds.count": size.rounds}
     unet = full | {"model.network.name": "DynUNet", "model.network.args.filters": size.filters}
     unet |= {"training.batchSize": size.batch_size}
+    long_rounds = unet | {"training.localSteps": 1282, "rounds.count": size.rounds // 4}
     # Pictures of the small size would get another network and more steps than real ones do.
     pretrained = {"model.network.name": "MobileNetUNet", "model.network.pretrained": MOBILENET_V3.name}
     return {
@@ -72,7 +84,8 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "short": unet | {"training.localSteps": 20},
         "medium": unet | {"training.localSteps": 80},
         LONGEST: unet | {"training.localSteps": _ROUND_STEPS},
-        "long-rounds": unet | {"training.localSteps": 1282, "rounds.count": size.rounds // 4},
+        "long-rounds": long_rounds,
+        "no-momentum": long_rounds | {"aggregation.algorithm": "FedAvg"},
         "other-seed": unet | {"training.localSteps": _ROUND_STEPS, "seed": 1},
         "pretrained": full | pretrained | {"training.localSteps": size.slice_steps // 3},
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
@@ -88,6 +101,7 @@ def rows(source: str = "", out: str = "out/rounds", size_name: str = "small", wa
     test = folder / "data" / TEST
     arms = arms_of(size)
     dice = {}
+    validation = {}
     for name in (*arms, NNUNET):
         stored = folder / f"{name}.json"
         if is_among(name, wanted) and not stored.exists():
@@ -98,12 +112,35 @@ def rows(source: str = "", out: str = "out/rounds", size_name: str = "small", wa
             stored.write_text(json.dumps(dice_by_patient(test, folder / name / "found")))
         if stored.exists():
             dice[name] = json.loads(stored.read_text())
-            yield Row(f"Dice: {name}", fmean(dice[name].values()))
+            validation[name] = _validation_dice(folder / name)
+    yield from _compared("validation", validation)
+    yield from _compared("test", dice)
+
+
+def _compared(part: str, dice: Mapping[str, Mapping[str, float]]) -> Iterator[Row]:
+    """Yield each arm's mean over the patients, and the paired differences with their 95 % intervals."""
+    for name, scores in dice.items():
+        yield Row(f"{part} Dice: {name}", fmean(scores.values()))
     for first, second, least in _TARGETS:
         if dice.keys() >= {first, second}:
             differences = [score - dice[second][patient] for patient, score in dice[first].items()]
             low, high = stats.ttest_1samp(differences, 0).confidence_interval()
-            yield Row(f"{first} minus {second}", fmean(differences), f"({low:.3f} to {high:.3f})", least, at_least=True)
+            interval = f"({low:.3f} to {high:.3f})"
+            yield Row(f"{part}: {first} minus {second}", fmean(differences), interval, least, at_least=True)
+
+
+def _validation_dice(folder: Path) -> dict[str, float]:
+    """Return each validation patient's mean over slices. A label counts in a slice if it is drawn or found there."""
+    scores = defaultdict(list)
+    if folder.name == NNUNET:
+        for case in json.loads((folder / "validation" / "summary.json").read_text())["metric_per_case"]:
+            if labels := [each["Dice"] for each in case["metrics"].values() if not math.isnan(each["Dice"])]:
+                scores[patient_of(Path(case["reference_file"]).name)].append(fmean(labels))
+    for table in folder.glob("run/run/trainers/*/cases.csv"):
+        for row in csv.DictReader(table.read_text(encoding="utf-8-sig").splitlines()):
+            if row["split"] == "validation" and row["dice"]:
+                scores[row["patient"]].append(float(row["dice"]))
+    return {patient: fmean(values) for patient, values in scores.items()}
 
 
 def _train_federation(settings: Mapping[str, Any], sites: Sites, test: Path, folder: Path) -> None:
