@@ -42,6 +42,12 @@ _WHOLE_SCAN_WORK = 2.1e12
 """The compute budget of a quick job with a 3D network that sees most of a scan in each crop, in multiply-adds."""
 _FULL_STEPS = 250_000
 """Steps of all sites together at full effort: as many as nnU-Net takes."""
+_PRETRAINED_STEPS = 16_000
+_PRETRAINED_PASSES = 150
+"""A small, pretrained network ends once it has had both these steps and these passes over the data.
+
+In `bench rounds`, a tenth of them already gives about the same Dice.
+"""
 _PRIVATE_EPOCHS = 50
 """The most epochs with differential privacy, where each further epoch adds noise or ε."""
 _FEWEST_PRIVATE_EPOCHS = 5
@@ -236,6 +242,10 @@ def _total_steps(
         limits.append((growth * _affordable_steps(draft, geometry), reason))
     else:
         limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
+        is_pretrained = _pretrained_tuning(draft) is not None or draft.get("model.initial") is not None
+        if draft.network.tuning and is_pretrained and not draft.has_noise:
+            enough = max(_PRETRAINED_STEPS, _PRETRAINED_PASSES * geometry.crops_per_scan * epoch)
+            limits.append((enough, "more would add little for a small, pretrained network"))
     if draft.is_private:
         limits.append((_PRIVATE_EPOCHS * epoch, "more would cost privacy or need more noise"))
     if draft.is_private and draft.get("model.network.args.linear"):

@@ -1,5 +1,6 @@
 """What the effort `full` chooses, and what it leaves out for jobs and sites that cannot use it."""
 
+import math
 from fnmatch import fnmatchcase
 
 import pytest
@@ -27,6 +28,23 @@ def test_pictures_and_few_thick_slices_start_from_pretrained_weights(data):
     assert spec_for(data, has_sites_of_0_3=True)["model"]["network"]["pretrained"] == "timm/resnet18.a1_in1k"
     assert spec_for(data, has_pretrained=False)["model"]["network"]["name"] == "DynUNet"
     assert plan_for(data, data, **PRIVATE).model.network.name == "DynUNet"
+
+
+@pytest.mark.parametrize(
+    ("cases", "model", "expected"),
+    [
+        (500, {}, 16_000),
+        (2_000, {}, 60_000),
+        (10_000, {}, 250_000),
+        (500, {"network": {"name": "MobileNetUNet"}, "initial": {"job": "earlier"}}, 16_000),
+        (500, {"network": {"name": "MobileNetUNet"}}, 250_000),
+    ],
+)
+def test_a_pretrained_network_trains_as_long_as_nnunet_only_in_a_large_study(cases, model, expected):
+    data = site((256, 256), cases=cases)
+    plan = plan_for(data, data, model=model)
+    steps = 2 * plan.training.local_epochs * math.ceil(0.8 * cases / plan.training.batch_size)
+    assert plan.rounds.count * steps == pytest.approx(expected, rel=0.03)
 
 
 @pytest.mark.parametrize("data", [CT, site((512, 512, 90), (0.8, 0.8, 5)), site((140, 170, 140)), site()])
