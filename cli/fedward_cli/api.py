@@ -264,7 +264,7 @@ def evaluate(
 
     Raises:
         InputError: the evaluation cannot start.
-        RunFailedError: a dataset cannot be read, or nothing was scored.
+        RunFailedError: the scoring failed.
     """
     paths = [datasets] if isinstance(datasets, str | os.PathLike) else list(datasets)
     if isinstance(datasets, Mapping) or not paths:

@@ -74,6 +74,13 @@ def test_the_score_is_that_of_the_predicted_masks_of_all_cases(bundle, east, tmp
     assert not any("east, case 1" in page.read_text() for page in out.glob("*.html"))
 
 
+def test_scans_without_masks_are_refused_before_anything_starts(bundle, east, tmp_path):
+    scans = (east / "images").rename(tmp_path / "scans")
+    printed = fedward("evaluate", bundle, scans, "--out", tmp_path / "out", code=2)
+    assert printed.count("DatasetFormatUnknown") == printed.count("fedward predict") == 1
+    assert not (tmp_path / "out").exists()
+
+
 def test_no_patient_counts_twice(bundle, east):
     assert "twice" in fedward("evaluate", bundle, east, f"west={east}", code=2)
 

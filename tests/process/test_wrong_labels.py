@@ -57,6 +57,7 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     ]
     by_code = {each.code: each for each in findings}
     assert "MasksMisplaced" not in by_code, "it is the same fault"
+    assert "model may" in by_code["LabelsContradicted"].remedy
     assert "1 at north" in by_code["CasesSetAside"].message
     assert by_code["PatientsUndeclared"].sites == ("north", "south")
     assert not re.search(r"\d patients", terminal + (out / "model-card.md").read_text())

@@ -55,10 +55,14 @@ TestFraction = Annotated[
 TrainAlone = Annotated[
     bool, typer.Option("--train-alone", help="Each site also trains alone, and compares both on its test patients.")
 ]
-Rounds = Annotated[int | None, typer.Option(help="Number of rounds; the same as --set rounds.count.")]
+Rounds = Annotated[int | None, typer.Option(help="Number of rounds. Fewer make the training shorter.")]
 Overrides = Annotated[
     list[str] | None,
-    typer.Option("--set", metavar="FIELD=VALUE", help="Change a field of the job's spec: --set rounds.count=5"),
+    typer.Option(
+        "--set",
+        metavar="FIELD=VALUE",
+        help="Change a field listed in docs/reference/resources.md: --set training.localSteps=20",
+    ),
 ]
 Include = Annotated[
     list[str] | None,

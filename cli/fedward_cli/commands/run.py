@@ -119,7 +119,7 @@ def evaluate(
     fedward evaluate run data/east --out east-test
 
     To compare two models, evaluate both on the same folders, and give both results to `fedward report`. Exits with 1 if
-    a dataset cannot be read, or nothing was scored.
+    the scoring fails.
     """
     from fedward_cli.local.evaluation import evaluation_request
 

@@ -132,6 +132,8 @@ class SiteData:
     """Whether a site declares the patient of every case, by site."""
     near_copies: list[set[tuple[str, str]]] = field(default_factory=list)
     """The groups of near copies, with the site and the name of each case. They are never stored."""
+    refusals: list[DataFinding] = field(default_factory=list)
+    """One finding for each site whose dataset could not be opened."""
 
     def before_split(self, test_fraction: float | None) -> dict[str, Statistics]:
         """Return the statistics with counts that include the job's test cases and patients, as on a hub."""

@@ -475,7 +475,10 @@ def _validate(file: Path, documents: Sequence[dict[str, Any]], applied: Sequence
             for details in error.errors():
                 option = origin_of(details, each, applied) if kind is FederatedJob else None
                 origin = option or f"{file}: {each['kind']}"
-                messages.append(f"{origin}: {_explain(details, kind)}")
+                message = _explain(details, kind)
+                if option:  # options name a field from below `spec`
+                    message = message.replace("did you mean spec.", "did you mean ")
+                messages.append(f"{origin}: {message}")
     if messages:
         raise InputError(*messages)
     return found
@@ -491,7 +494,11 @@ def _explain(error: Any, kind: type[BaseModel]) -> str:
         misplaced = [".".join(path) for path in paths if path[-1] == name]
         near = [path[-1] for path in paths if list(path[:-1]) == parents]
         longer = [each for each in near if each.endswith(name.capitalize())]  # targetEpsilon for epsilon
-        suggestions = (_suggestion(name, known) for known in (longer, misplaced, near, map(".".join, paths)))
+        longer_elsewhere = [
+            ".".join(path) for path in paths if path[0] == "spec" and path[-1].endswith(name.capitalize())
+        ]
+        candidates = (longer, misplaced, longer_elsewhere, near, map(".".join, paths))
+        suggestions = (_suggestion(name, known) for known in candidates)
         return f"{field}: unknown field{next(filter(None, suggestions), '')}"
     if error["type"] == "union_tag_invalid":
         known = error["ctx"]["expected_tags"].replace("'", "").split(", ")

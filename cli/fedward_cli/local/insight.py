@@ -70,7 +70,7 @@ def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> I
                 reason=LABELS_CONTRADICTED,
                 site=site.name,
                 detail="the model firmly contradicts at least one label",
-                remedy="If the label is wrong, correct it and train in a new --out.",
+                remedy="The model may be mistaken. If the label is wrong, correct it and train in a new --out.",
             )
 
 

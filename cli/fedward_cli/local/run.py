@@ -20,7 +20,7 @@ from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import gpu_shortage, gpu_warning
 from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
-from fedward_cli.jobs.site_data import near_copies_of_program, opt_out_findings, survey_sites
+from fedward_cli.jobs.site_data import near_copies_of_program, opt_out_findings, survey_for_evaluation, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.compare.baselines import add_baselines
@@ -114,8 +114,11 @@ def _run(
             view.say(f"warning: {warning}")
         job = configure_job(job, view.say, folder.out).check_local(is_new=not folder.plan.exists())
         check_copies(job.data_folders().values())
+        found = job.site_data
         if not folder.plan.exists():  # a begun run goes on, with a warning
             check_bundle_labels(job)
+            if job.job.spec.built_in_task and job.plan().only_tests:
+                found = survey_for_evaluation(job, view.say)
         with ExitStack() as after, locked(folder):
             clear_false_start(folder, job)
             continue_run(folder, job, view.say)
@@ -124,7 +127,6 @@ def _run(
             attempt = begin(folder, job, again=has_work)
             is_reviewed = not has_work and (folder.out / WARNINGS).exists()
             cautions: list[str] = []
-            found = job.site_data
             if attempt.plan.model.is_built_in and not is_reviewed:
                 found = found or survey_sites(job, view.say)
                 cautions = _review_data(folder, job, attempt.plan, found, view, before)

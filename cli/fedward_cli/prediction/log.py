@@ -88,7 +88,7 @@ class Log:
         self.warnings += [gap for gap in gaps if gap not in self.warnings]
         if noted := [each.case for each in self.scans if each.notes]:
             count = f"{len(noted)} of {self.written} results {'needs' if len(noted) == 1 else 'need'} a look"
-            caveat = "; not every check was possible" if gaps else ""
+            caveat = ". Apart from that, not every check was possible." if gaps else ""
             self.say(f"{count}: {show_names(noted, _MOST_NAMES)}{caveat}")
         else:
             self.say(f"no result has a note{', but not every check was possible' if gaps else ''}")

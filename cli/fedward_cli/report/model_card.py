@@ -102,7 +102,10 @@ def _method_notes(out: Path) -> Iterator[str]:
             "validation Dice. It cannot find a second, separate piece."
         )
     else:
-        yield "The model keeps all connected components."
+        yield (
+            "The model keeps all connected components, because training.largestComponent applies only if the sites' "
+            "validation shows a gain."
+        )
 
 
 def _aggregation_notes(plan: Plan) -> Iterator[str]:

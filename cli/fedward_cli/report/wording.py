@@ -92,13 +92,14 @@ def decisions(result: Result) -> list[str]:
     return sentences
 
 
-def figure(score: Score | None) -> str:
+def figure(score: Score | None, *, names_interval: bool = False) -> str:
     """Return a value with its interval, 0.892 (0.880 to 0.903), and a mark if it is approximate."""
     if score is None:
         return UNKNOWN
     value = f"{APPROXIMATELY if score.error_bound else ''}{number(score.value, score)}"
     if score.low is not None and score.high is not None:
-        value += f" ({number(score.low, score)} to {number(score.high, score)})"
+        name = "95 % interval " if names_interval else ""
+        value += f" ({name}{number(score.low, score)} to {number(score.high, score)})"
     if not score.label:
         return value
     # The tables of labels have no column for the basis.

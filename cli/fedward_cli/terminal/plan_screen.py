@@ -12,11 +12,15 @@ from fedward_autoconfig.spec.draft import loss_in
 from fedward_cli.errors import printable
 from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.records import Choice
+from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.text import listed, per_axis
 
 _Row = tuple[str, str, str]
 
 _LABELS = {
+    "data.validationFraction": "validation",
+    "data.testFraction": "test",
+    "data.fold": "test",
     "model.script.entry": "program",
     "model.network.name": "network",
     "model.network.args.trained_blocks": "tuned blocks",
@@ -44,6 +48,7 @@ _LABELS = {
 """The fields that matter, in the order of the table. Those that a plan lacks or ignores get no row."""
 _TURNED_OFF = {"training.proximal": 0, "training.resize": False, "transport.encoding": "fp32"}
 _SIZES = ("training.spacing", "training.patch")
+_SHARES = ("data.validationFraction", "data.testFraction")
 _GIVEN = "set in the job"
 _DEFAULT = "the default"
 _WIDEST_VALUE = 18
@@ -66,7 +71,7 @@ def plan_screen(document: Mapping[str, Any], given: Mapping[str, Any], width: in
     yield ""
     yield from _table([("SETTING", "VALUE", "REASON"), *_rows(plan, choices, given)], width)
     yield ""
-    for line in (*(f"note: {each}" for each in lost_parts(choices)), *_estimates(document)):
+    for line in (*(f"note: {each}" for each in lost_parts(choices)), *_licence(plan), *_estimates(document)):
         yield from _wrapped(line, width)
     guarantees = ", and the privacy guarantees" if "guarantees" in document else ""
     yield from _wrapped(f"Add --yaml for all fields and reasons{guarantees}.", width)
@@ -93,10 +98,14 @@ def _rows(plan: Mapping[str, Any], choices: Sequence[Choice], given: Mapping[str
         if value in (None, [], _TURNED_OFF.get(field)):
             continue
         reason = _reason(field, choices, given)
-        if reason == _DEFAULT and _is_program(plan) and field.startswith(("training.", "model.network.")):
+        if reason == _DEFAULT and _is_program(plan) and field.startswith(("data.", "training.", "model.network.")):
             continue  # the program need not read it
         if reason == _DEFAULT and field == "aggregation.algorithm" and _read(plan, "training.penalties"):
             continue  # a linear head averages gradients, and no models
+        if field == "data.validationFraction":
+            if set(plan["sites"]) <= set(_read(plan, "evaluation.externalSites") or ()):
+                continue  # all cases are tested
+            reason += "; a site's own split comes first"
         is_repeated = reason == previous and reason not in (_GIVEN, _DEFAULT)
         yield label, _value(field, value, plan), "as above" if is_repeated else reason
         previous = reason
@@ -125,6 +134,10 @@ def _value(field: str, value: Any, plan: Mapping[str, Any]) -> str:
         return f"size ^ {value:g}"
     if field == "rounds.count" and _read(plan, "rounds.patience"):
         return f"up to {value}"
+    if field in _SHARES:
+        return f"{100 * value:.3g} % of patients"
+    if field == "data.fold":
+        return f"fold {value['number']} of {value['count']}"
     if field in _SIZES:
         return per_axis(round(each, 3) or each for each in value)
     return _text(value)
@@ -138,6 +151,12 @@ def _text(value: Any) -> str:
     if isinstance(value, float):
         return f"{value:g}"
     return value if isinstance(value, str) else json.dumps(value)
+
+
+def _licence(plan: Mapping[str, Any]) -> Iterator[str]:
+    weights = PRETRAINED.get(_read(plan, "model.network.pretrained"))
+    if weights and weights.caveat:
+        yield f"note: the pretrained weights are under {weights.licence}, but {weights.caveat}"
 
 
 def _estimates(document: Mapping[str, Any]) -> Iterator[str]:

@@ -168,7 +168,7 @@ def _result(split: SplitScores, result: Result) -> Iterator[str]:
     for score in headline:
         synthetic = ", on synthetic scans" if result.synthetic else ""
         name = f"{split.split.capitalize()} {split.name(score.metric, score.label)}"
-        yield f"{name} {wording.figure(score)}, {wording.basis(score)}{synthetic}"
+        yield f"{name} {wording.figure(score, names_interval=True)}, {wording.basis(score)}{synthetic}"
         if cause := split.why_no_interval(score):
             yield f"  {cause}"
     if not headline:

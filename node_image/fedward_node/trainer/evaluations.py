@@ -19,7 +19,7 @@ from fedward_node.trainer.program import Result
 from fedward_node.trainer.subgroups import add_subgroups
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
-from fedward_protocol.label_check.findings import findings_path, read_findings
+from fedward_protocol.label_check.findings import CaseFinding, Findings, findings_path, read_findings
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, metric_name
 from fedward_protocol.privacy.score_noise import noisy_metrics
@@ -134,11 +134,19 @@ class Evaluations:
         if findings is not None and splits:
             findings = revised(findings, splits, self._plan)
             write_file(self._findings, findings.model_dump_json(by_alias=True))
-        write_file(self._table, case_table(splits, self._plan.evaluation, findings.cases if findings else ()))
+        write_file(self._table, case_table(splits, self._plan.evaluation, _dated(findings) if findings else ()))
         return self._table
 
     def _path(self, model_digest: bytes, split: str) -> Path:
         return self._scores / f"{model_digest.hex()}.{split}.json.gz"
+
+
+def _dated(findings: Findings) -> list[CaseFinding]:
+    """Name the check's model in each note, because the scores beside it are those of the delivered model."""
+    if findings.is_revised:  # the delivered model has judged the cases that have scores
+        return list(findings.cases)
+    source = f"Checked with the model of round {findings.round}"
+    return [each.model_copy(update={"note": each.note and f"{source}: {each.note}"}) for each in findings.cases]
 
 
 def _count_accuracy(evaluation: pb.Evaluation, scores: CaseScores) -> None:

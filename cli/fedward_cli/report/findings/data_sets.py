@@ -43,13 +43,18 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
         )
     if sites := result.sites_with(Trait.PATIENTS_UNDECLARED):
         is_private = result.network is not None and bool(result.network.patient_privacy or result.network.score_loss)
-        effect = "the scores may be too high" + (", and ε holds only for each case" if is_private else "")
+        effect = "the intervals may be too narrow" if result.only_tests else "the scores may be too high"
+        if is_private:
+            effect += ", and ε holds only for each case"
+        suspected = sites_of([each for each in warnings if each.code == NoticeCode.SAME_PATIENT_SUSPECTED])
+        is_repeated = not is_private and set(sites) <= set(suspected)
         yield Finding(
             code=Trait.PATIENTS_UNDECLARED,
             severity="warning" if is_private else "note",
             sites=sites,
             message=f"Patients were not declared. If one has several cases, {effect}.",
             remedy='Declare them in labels.csv or dataset.json, or set "oneCasePerPatient" there.',
+            shown_in=NoticeCode.SAME_PATIENT_SUSPECTED if is_repeated else "",
         )
 
 

@@ -24,11 +24,13 @@ from fedward_protocol.reasons import Reason, RefusedError
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
 _ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
 """Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
+_ACROSS_SPLITS = " and end up in different splits"
+_TOO_HIGH = "Scores would then be too high."
 _REMEDY = (
-    'Scores would then be too high. Declare the patients in dataset.json, with "patientPattern" or "patients". '
+    f'{_TOO_HIGH} Declare the patients in dataset.json, with "patientPattern" or "patients". '
     "See docs/how-to/data.md#patients."
 )
-_SHARED_FOLDER = "cases that share a folder may belong to the same patient and end up in different splits"
+_SHARED_FOLDER = f"cases that share a folder may belong to the same patient{_ACROSS_SPLITS}"
 
 _log = logging.getLogger(__name__)
 
@@ -180,7 +182,7 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
         message = "the pattern or map of patients misses cases, which count as one patient each"
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
     names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))
-    message = "cases may belong to one patient and end up in different splits"
+    message = f"cases may belong to one patient{_ACROSS_SPLITS}"
     originals = {name: _match(_ROBOFLOW, name) or name for name in names}
     suspects = set(suspected_visits(sorted(set(originals.values()))))
     names = [name for name in names if originals[name] in suspects]
@@ -190,6 +192,12 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
         line = setting("patientPattern", expression)
         return notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy, line)
     return notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
+
+
+def without_splits(notice: Notice) -> Notice:
+    """Reword a warning about patients for a dataset whose cases are all tested. Other warnings stay as they are."""
+    remedy = notice.remedy.replace(_TOO_HIGH, "Intervals would then be too narrow.")
+    return replace(notice, message=notice.message.removesuffix(_ACROSS_SPLITS), remedy=remedy)
 
 
 def _counting_classes(cases: Sequence[Case]) -> set[str]:

@@ -39,16 +39,24 @@ def suspected_visits(names: Sequence[str]) -> list[str]:
 
 
 def pattern_of_visits(names: Sequence[str], suspects: Sequence[str]) -> tuple[str, str] | None:
-    """Return a "patientPattern" that fits all `names` and groups exactly the `suspects`, and its meaning in words."""
+    """Return a "patientPattern" that fits all `names` and groups the `suspects`, and its meaning in words.
+
+    One that groups nothing else is preferred. Another is returned only if its groups are small enough for patients.
+    """
     if not suspects:
         return None
+    wider = None
     for pattern, meaning in _PATTERNS.items():
         patients = {name: match[1] for name in names if (match := re.search(pattern, name))}
         sizes = Counter(patients.values())
         grouped = {name for name, patient in patients.items() if sizes[patient] > 1}
-        if patients.keys() == set(names) and len(sizes) > 1 and grouped == set(suspects):
+        if patients.keys() != set(names) or len(sizes) < 2:
+            continue
+        if grouped == set(suspects):
             return pattern, meaning
-    return None
+        if grouped > set(suspects) and max(sizes.values()) <= _MOST_VISITS:
+            wider = wider or (pattern, meaning)
+    return wider
 
 
 def _are_first_visits(names: Sequence[str]) -> bool:

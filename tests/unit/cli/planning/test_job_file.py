@@ -167,6 +167,7 @@ def test_all_errors_are_reported_at_once(good, write):
         ("rounds", '--set rounds: must look like "rounds.count=5"'),
         ("rounds.count.x=5", "--set rounds.count.x=5: the job has no such field"),
         ("sites.names[5]=x", "--set sites.names[5]=x: the job has no such field"),
+        ("steps=100", "--set steps=100: spec.steps: unknown field, did you mean training.localSteps?"),
         ("rounds.count=[5", "--set rounds.count=[5: is not YAML"),
     ],
 )

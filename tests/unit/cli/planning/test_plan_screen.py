@@ -10,6 +10,7 @@ from tests.unit.node.factories import make_plan
 
 from fedward_cli.local.plan import shown_plan
 from fedward_cli.terminal.plan_screen import plan_screen
+from fedward_protocol.pretrained import RESNET_18
 
 
 @pytest.mark.heavy
@@ -47,3 +48,16 @@ def test_a_lost_part_of_the_recipe_is_shown_once_whichever_field_has_it(field, s
     assert loss in text
     assert text.count("without") == 1
     assert max(map(len, lines)) <= 80
+
+
+@pytest.mark.parametrize(
+    ("data", "test"), [({"testFraction": 0.1}, "10 %"), ({"fold": {"number": 2, "count": 5}}, "fold 2 of 5")]
+)
+def test_the_screen_has_the_split_and_the_terms_of_pretrained_weights(data, test):
+    plan = shown_plan(make_plan())
+    plan["model"] = {"network": {"pretrained": RESNET_18.name}}
+    plan["data"] |= data
+
+    text = " ".join(" ".join(plan_screen({"plan": plan}, {}, 80)).split())
+
+    assert all(part in text for part in ("validation 20 %", f"test {test}", "non-commercial"))

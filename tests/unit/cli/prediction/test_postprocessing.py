@@ -3,11 +3,13 @@
 import numpy as np
 import pytest
 from skimage.measure import label
+from tests.unit.cli import runs
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.prediction.test_predictions_agree import plain_monai
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
+from fedward_cli.report import write_report
 from fedward_protocol.tensors import read_tensors, write_tensors
 
 pytestmark = pytest.mark.torch
@@ -66,6 +68,8 @@ def test_validation_decides_and_all_predictions_follow(network, depth, activatio
     assert after["metrics"]["dice"] == [pytest.approx(score), 2]
     assert second_is_lesion or before["metrics"]["dice"][0] < score - 0.1
     assert np.array_equal(models.voxels(plain_monai(run / "bundle", [scan])).squeeze(), found)
+    write_report(runs.write(run, runs.result()))
+    assert ("largestComponent applies only" in (run / "model-card.md").read_text()) == second_is_lesion
 
 
 def test_the_hub_averages_votes_without_momentum(tmp_path):

@@ -264,3 +264,11 @@ def test_a_single_validation_is_not_said_to_have_chosen_the_model(tmp_path, once
 def test_a_private_segmentation_has_counted_its_training_patients(tmp_path, privacy, size):
     result = runs.result(network=Network(patient_privacy=privacy), segmentation={"regions": ["wt"]})
     assert size in " ".join(achievements(result, tmp_path))
+
+
+@pytest.mark.parametrize(("suspected", "is_shown"), [(("north",), True), (("north", "south"), False)])
+def test_undeclared_patients_get_no_note_if_all_their_sites_have_a_warning(tmp_path, suspected, is_shown):
+    sites = runs.site_results(("north", "south"), 6, traits=("PatientsUndeclared",))
+    warning = DataWarning(code="SamePatientSuspected", sites=suspected, message="cases may belong to one patient")
+    write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
+    assert ("PatientsUndeclared" in shown(tmp_path, runs.result(sites=sites))) == is_shown

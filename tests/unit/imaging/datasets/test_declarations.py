@@ -12,6 +12,7 @@ from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nn
 from fedward_imaging.datasets.discovery.layouts import Case, find_cases, is_ct
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.splits.patients import case_patients, patient_notices, patients_of
+from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -171,6 +172,16 @@ def test_the_data_set_and_the_job_both_keep_cases_together(tmp_path):
 def test_visits_are_suspected(form, tmp_path):
     names = [form.format(patient, visit) for patient in range(3) for visit in range(6)]
     assert warnings_of(nnunet(tmp_path, names)) == {"SamePatientSuspected": 18}
+
+
+@pytest.mark.parametrize("is_external", [False, True])
+def test_suspected_visits_get_a_line_to_paste_and_the_risk_that_applies(is_external, tmp_path):
+    names = ["ALWI_003", "ALWI_007", "DAPA_002", "DAPA_007"]
+    notices = survey(nnunet(tmp_path, names), is_external=is_external).notices
+    (notice,) = (each for each in notices if each.code == "SamePatientSuspected")
+    pattern = json.loads("{" + notice.setting + "}")["patientPattern"]
+    assert patients_of(names, pattern) == ["ALWI", "ALWI", "DAPA", "DAPA"]
+    assert ("too narrow" in notice.remedy) == ("splits" not in notice.message) == is_external
 
 
 @pytest.mark.parametrize("form", ["case{}_0000", "case_000{}"])

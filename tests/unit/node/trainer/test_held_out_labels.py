@@ -30,7 +30,8 @@ def delivered(state, classes, scores, thresholds=None):
     table = evaluations.write_table(b"m", thresholds).read_text("utf-8-sig")
 
     rows = [(row["case"], float(row["doubt"]), row["note"]) for row in csv.DictReader(table.splitlines())]
-    assert rows == [(each.case, each.doubt, each.note) for each in read_findings(findings_path(state), plan).cases]
+    stored = [(each.case, each.doubt, each.note) for each in read_findings(findings_path(state), plan).cases]
+    assert [(case, doubt, note.split(": ")[-1]) for case, doubt, note in rows] == stored
     return rows
 
 
@@ -55,4 +56,4 @@ def test_a_rare_finding_above_the_delivered_threshold_is_not_doubted(tmp_path):
 def test_a_good_dice_does_not_clear_a_doubted_mask(tmp_path):
     values = {"dice": [0.85, 0.7], "dice_liver": [0.9, 1.0], "dice_tumour": [0.8, 0.4]}
     rows = delivered(tmp_path, ("a", "b"), CaseScores(["x", "y"], ["x", "y"], values))
-    assert [case for case, _, note in rows if note] == ["trained", "x", "y"]
+    assert [case for case, _, note in rows if "model of round 1" in note] == ["trained", "x", "y"]
