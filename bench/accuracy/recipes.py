@@ -108,6 +108,7 @@ QUESTIONS = {
     "full-equal-steps": Question(["unequal"], _FULL, _EQUAL_STEPS),
     "clipped-equal-steps": Question(["unequal"], _CLIPPED, _EQUAL_STEPS),
     "full-roots": Question(["unequal"], _FULL, _ROOTS),
+    "full-roots-alone": Question(["unequal"], _FULL, {"aggregation.weightExponent": 0.5}),
     "mirrored-prediction": Question(["unequal"], _FULL, {"training.mirrorPrediction": True}),
 }
 

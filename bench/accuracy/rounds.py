@@ -39,7 +39,8 @@ _TARGETS = [
     (LONGEST, "quick", 0.0),
     (LONGEST, NNUNET, -0.01),
     ("long-rounds", LONGEST, -0.005),
-    ("no-momentum", LONGEST, -0.005),
+    (LONGEST, "longest-momentum", 0.0),
+    ("long-rounds", "long-rounds-momentum", 0.0),
     ("pretrained-long", "quick", 0.0),
     ("pretrained-long", LONGEST, 0.0),
 ]
@@ -76,6 +77,7 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     full = {"model.auto.effort": "full", "rounds.count": size.rounds}
     unet = full | {"model.network.name": "DynUNet", "model.network.args.filters": size.filters}
     unet |= {"training.batchSize": size.batch_size}
+    longest = unet | {"training.localSteps": _ROUND_STEPS}
     long_rounds = unet | {"training.localSteps": 1282, "rounds.count": size.rounds // 4}
     # Pictures of the small size would get another network and more steps than real ones do.
     pretrained = {"model.network.name": "MobileNetUNet", "model.network.pretrained": MOBILENET_V3.name}
@@ -83,11 +85,10 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "quick": pretrained | {"model.auto.effort": "quick", "rounds.count": 30, "training.localSteps": 18},
         "short": unet | {"training.localSteps": 20},
         "medium": unet | {"training.localSteps": 80},
-        LONGEST: unet | {"training.localSteps": _ROUND_STEPS},
+        LONGEST: longest,
         "long-rounds": long_rounds,
-        "no-momentum": long_rounds | {"aggregation.algorithm": "FedAvg"},
-        "other-seed": unet | {"training.localSteps": _ROUND_STEPS, "seed": 1},
-        "pretrained": full | pretrained | {"training.localSteps": size.slice_steps // 3},
+        "longest-momentum": longest | {"aggregation.algorithm": "FedAvgM"},
+        "long-rounds-momentum": long_rounds | {"aggregation.algorithm": "FedAvgM"},
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
     }
 

@@ -23,7 +23,7 @@ from fedward_autoconfig.segmentation.transfers import (
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.methods import ROBUST_RULES
-from fedward_autoconfig.training.momentum import MOMENTUM_ROUNDS, choose_momentum
+from fedward_autoconfig.training.momentum import LONGEST_ADVANCE, MOMENTUM_ROUNDS, choose_momentum
 from fedward_autoconfig.training.private_sums import choose_secure_sum
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.datasets.labels import label_name
@@ -369,7 +369,10 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     # That was measured to be harmless for the slice networks alone.
     norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
     has_instance_norm = draft.network.has_instance_norm and "instance" in norm
-    choose_momentum(draft, samples, steps, rounds, suits=has_instance_norm or draft.has_slice_network)
+    if draft.has_slice_network:
+        choose_momentum(draft, samples, steps, rounds)
+    else:
+        choose_momentum(draft, samples, steps, rounds, suits=has_instance_norm, most_steps=LONGEST_ADVANCE)
     if draft.get("aggregation.algorithm") == "FedAvgM" and _uses_muon(draft) and (rate := _sharing_rate(draft)) > 1:
         draft.choose(
             "aggregation.serverLearningRate", rate, "it makes up for the values that the filter percentile drops"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.methods import wants_plain_mean
 
@@ -11,6 +13,8 @@ MOMENTUM_REASON = "averaging shortens the progress of a round; momentum makes up
 _MOST_MOMENTUM = 0.6
 _MOST_MEMORY = 0.25
 """A momentum of β averages over 1 / (1 - β) rounds. These are at most this share of all rounds."""
+LONGEST_ADVANCE = 320
+"""The steps up to which momentum lengthens a U-Net's round. In `bench rounds`, longer rounds gain nothing from it."""
 _FIELDS_OF_FEDAVGM = ("aggregation.serverMomentum", "aggregation.serverLearningRate", "aggregation.serverSchedule")
 
 
@@ -19,18 +23,23 @@ def server_momentum(draft: Draft, samples: list[int], steps: list[int], rounds: 
     return 0 if draft.has_noise or wants_plain_mean(draft) else _making_up_for_averaging(samples, steps, rounds)
 
 
-def choose_momentum(draft: Draft, samples: list[int], steps: list[int], rounds: int, *, suits: bool = True) -> None:
+def choose_momentum(
+    draft: Draft, samples: list[int], steps: list[int], rounds: int, *, suits: bool = True, most_steps: float = math.inf
+) -> None:
     """Choose `aggregation.algorithm` and `aggregation.serverMomentum`, each unless the job sets it.
 
     Args:
         samples: The number of training cases at each site.
         steps: Each site's optimiser steps in a round.
         suits: Whether the job's network gets momentum without asking for FedAvgM.
+        most_steps: Momentum lengthens a round's advance to at most this many steps. A job with longer rounds has it
+            only if it asks for FedAvgM.
     """
-    momentum = _making_up_for_averaging(samples, steps, rounds)
-    if suits and server_momentum(draft, samples, steps, rounds):
+    momentum = _making_up_for_averaging(samples, steps, rounds, most_steps)
+    if momentum and suits and server_momentum(draft, samples, steps, rounds):
         draft.choose("aggregation.algorithm", "FedAvgM", MOMENTUM_REASON)
     if draft.get("aggregation.algorithm") == "FedAvgM":
+        momentum = momentum or _making_up_for_averaging(samples, steps, rounds)
         reason = MOMENTUM_REASON if momentum else "with so few sites or rounds, momentum would only overshoot"
         draft.choose("aggregation.serverMomentum", momentum, reason)
     complete_algorithm(draft)
@@ -46,12 +55,12 @@ def complete_algorithm(draft: Draft) -> None:
         draft.choose("aggregation.serverMomentum", 0.0, "the job has none without that field either")
 
 
-def _making_up_for_averaging(samples: list[int], steps: list[int], rounds: int) -> float:
+def _making_up_for_averaging(samples: list[int], steps: list[int], rounds: int, most_steps: float = math.inf) -> float:
     """Return the momentum with which a round advances the model as far as pooled training would, within the limits.
 
     Averaging advances the model by the mean of the sites' steps, whereas training on the pooled data would advance it
     by their sum. A momentum of β makes up for that, because it lengthens the advance by 1 / (1 - β).
     """
     mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
-    lengthening = max(1, min(sum(steps) / mean_steps, _MOST_MEMORY * rounds))
+    lengthening = max(1, min(sum(steps) / mean_steps, most_steps / mean_steps, _MOST_MEMORY * rounds))
     return round(min(1 - 1 / lengthening, _MOST_MOMENTUM), 2)

@@ -110,9 +110,18 @@ def test_a_site_of_0_3_gets_neither_deep_supervision_nor_blur():
     assert "blur" not in spec["training"]["augmentation"]
 
 
-@pytest.mark.parametrize(("sites", "momentum"), [(1, None), (2, 0.5), (4, 0.6)])
-def test_momentum_at_the_server_makes_up_for_dividing_the_steps(sites, momentum):
-    assert getattr(plan_for(*[CT] * sites).aggregation, "server_momentum", None) == momentum
+@pytest.mark.parametrize(
+    ("sites", "steps", "momentum"), [(1, 80, None), (2, 80, 0.5), (4, 80, 0.6), (4, 240, 0.25), (4, 321, None)]
+)
+def test_momentum_at_the_server_makes_up_for_dividing_the_steps_of_short_rounds(sites, steps, momentum):
+    plan = plan_for(*[CT] * sites, training={"localSteps": steps})
+    assert getattr(plan.aggregation, "server_momentum", None) == momentum
+
+
+def test_the_long_rounds_of_large_scans_have_momentum_only_on_request():
+    assert plan_for(*[CT] * 4).aggregation.algorithm == "FedAvg"
+    assert plan_for(*[CT] * 4, aggregation={"algorithm": "FedAvgM"}).aggregation.server_momentum == 0.6
+    assert plan_for(*[CT] * 4, aggregation={"serverLearningRate": 1.2}).aggregation.server_momentum == 0
 
 
 @pytest.mark.parametrize(("first", "rate"), [(32, 1e-3), (64, 1e-3), (8, 4e-3), (2, 5e-3)])
