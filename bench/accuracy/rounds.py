@@ -43,6 +43,7 @@ _TARGETS = [
     ("long-rounds", "long-rounds-momentum", 0.0),
     ("pretrained-long", "quick", 0.0),
     ("pretrained-long", LONGEST, 0.0),
+    ("pretrained-long", NNUNET, -0.01),
 ]
 """Two arms, and the least difference in Dice that the first should have from the second."""
 
@@ -87,8 +88,8 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "medium": unet | {"training.localSteps": 80},
         LONGEST: longest,
         "long-rounds": long_rounds,
-        "longest-momentum": longest | {"aggregation.algorithm": "FedAvgM"},
-        "long-rounds-momentum": long_rounds | {"aggregation.algorithm": "FedAvgM"},
+        "longest-momentum": longest | {"aggregation.serverMomentum": 0.6},
+        "long-rounds-momentum": long_rounds | {"aggregation.serverMomentum": 0.6},
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
     }
 

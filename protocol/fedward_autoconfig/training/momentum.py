@@ -32,15 +32,20 @@ def choose_momentum(
         samples: The number of training cases at each site.
         steps: Each site's optimiser steps in a round.
         suits: Whether the job's network gets momentum without asking for FedAvgM.
-        most_steps: Momentum lengthens a round's advance to at most this many steps. A job with longer rounds has it
-            only if it asks for FedAvgM.
+        most_steps: Momentum lengthens a round's advance to at most this many steps.
     """
     momentum = _making_up_for_averaging(samples, steps, rounds, most_steps)
-    if momentum and suits and server_momentum(draft, samples, steps, rounds):
-        draft.choose("aggregation.algorithm", "FedAvgM", MOMENTUM_REASON)
+    if momentum:
+        reason = MOMENTUM_REASON
+    elif _making_up_for_averaging(samples, steps, rounds):
+        reason = "such long rounds need no momentum at the server"
+    else:
+        reason = "with so few sites or rounds, momentum would only overshoot"
+    if suits and server_momentum(draft, samples, steps, rounds):
+        if not momentum:
+            complete_algorithm(draft)
+        draft.choose("aggregation.algorithm", "FedAvgM" if momentum else "FedAvg", reason)
     if draft.get("aggregation.algorithm") == "FedAvgM":
-        momentum = momentum or _making_up_for_averaging(samples, steps, rounds)
-        reason = MOMENTUM_REASON if momentum else "with so few sites or rounds, momentum would only overshoot"
         draft.choose("aggregation.serverMomentum", momentum, reason)
     complete_algorithm(draft)
     if momentum and suits and wants_plain_mean(draft) and draft.get("aggregation.algorithm") is None:

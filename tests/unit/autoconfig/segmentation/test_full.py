@@ -120,8 +120,16 @@ def test_momentum_at_the_server_makes_up_for_dividing_the_steps_of_short_rounds(
 
 def test_the_long_rounds_of_large_scans_have_momentum_only_on_request():
     assert plan_for(*[CT] * 4).aggregation.algorithm == "FedAvg"
-    assert plan_for(*[CT] * 4, aggregation={"algorithm": "FedAvgM"}).aggregation.server_momentum == 0.6
-    assert plan_for(*[CT] * 4, aggregation={"serverLearningRate": 1.2}).aggregation.server_momentum == 0
+    assert plan_for(*[CT] * 4, aggregation={"serverMomentum": 0.6}).aggregation.server_momentum == 0.6
+    rate = {"serverLearningRate": 1.2}
+    for given in (rate, rate | {"algorithm": "FedAvgM"}):
+        assert plan_for(*[CT] * 4, aggregation=given).aggregation.server_momentum == 0
+
+
+@pytest.mark.parametrize("steps", [128, 129, 200, 318, 319, 320, 321])
+def test_momentum_fades_without_a_jump_in_a_rounds_advance(steps):
+    plan = plan_for(*[CT] * 4, training={"localSteps": steps}, aggregation={"algorithm": "FedAvgM"})
+    assert steps / (1 - plan.aggregation.server_momentum) == pytest.approx(320, rel=0.02)
 
 
 @pytest.mark.parametrize(("first", "rate"), [(32, 1e-3), (64, 1e-3), (8, 4e-3), (2, 5e-3)])
