@@ -72,6 +72,7 @@ def predict(
         rtstruct=rtstruct,
         masks=masks,
         probabilities=probabilities,
+        owns_process=True,
     )
     if any(each.failure for each in predict_with(model, options).scans):
         raise typer.Exit(FAILED)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -90,6 +91,7 @@ def predict_all(
     rtstruct: bool = False,
     log: Log | None = None,
     probabilities: bool = False,
+    owns_process: bool = False,
 ) -> bool:
     """Segment each scan among `inputs`, write the results into `out`, and return whether every scan has a result.
 
@@ -122,7 +124,7 @@ def predict_all(
     for warning in warnings:
         log.warn(warning)
     found.show(log, channels)
-    predictor = _load(model, labels, log)
+    predictor = _load(model, labels, log, owns_process=owns_process)
     algorithm = identify(model.weights)
 
     page = OutlinesPage(channels, labels.data.region_names)
@@ -176,9 +178,9 @@ def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None)
     return Inputs(cases, dicom.warnings, account, len(dicom.files))
 
 
-def _load(model: TrainedModel, labels: Labels, log: Log) -> Predictor:
+def _load(model: TrainedModel, labels: Labels, log: Log, *, owns_process: bool) -> Predictor:
     # torch takes seconds to import, so the arguments are checked first.
-    with without_optional_packages():
+    with without_optional_packages() if owns_process else nullcontext():
         from fedward_imaging.segmentation.prediction.predictor import Predictor
 
     plan = model.plan.model_copy(update={"data": labels.data})

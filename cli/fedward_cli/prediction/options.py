@@ -14,7 +14,8 @@ class Options:
     """What to predict, and where to write it. `labels_from` and `rtstruct` apply to segmentation only.
 
     `log` receives the messages and the result for each scan. `masks` is the folder for a classifier of lesions.
-    A classifier writes its `probabilities` in any case.
+    A classifier writes its `probabilities` in any case. `owns_process` allows a faster import of MONAI, which then
+    lacks its optional parts for the rest of the process.
     """
 
     inputs: Sequence[Path]
@@ -27,3 +28,4 @@ class Options:
     log: Log = field(default_factory=Log)
     masks: Path | None = None
     probabilities: bool = False
+    owns_process: bool = False

@@ -21,4 +21,5 @@ def predict(model: TrainedModel, options: Options) -> bool:
         rtstruct=options.rtstruct,
         log=options.log,
         probabilities=options.probabilities,
+        owns_process=options.owns_process,
     )

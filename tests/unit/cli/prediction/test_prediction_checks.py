@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import subprocess
+import sys
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
@@ -120,6 +122,19 @@ def test_with_few_validation_patients_scans_are_checked_if_enough_train(study, t
 
     assert [row["case"] for row in models.table(tmp_path / "out") if UNFAMILIAR in row["note"]] == noted
     assert gap in (tmp_path / "out/outlines.html").read_text().lower()
+
+
+@pytest.mark.heavy
+def test_a_program_can_use_monais_engines_after_it_has_predicted(study, tmp_path):
+    program = """
+import sys
+from fedward_cli import api
+api.predict(sys.argv[1], sys.argv[2], out=sys.argv[3])
+import ignite.engine, monai.engines
+assert issubclass(monai.engines.SupervisedEvaluator, ignite.engine.Engine)
+"""
+    scan = study.data / "imagesTr/case00_0000.png"
+    subprocess.run([sys.executable, "-c", program, study.run, scan, tmp_path / "out"], check=True)
 
 
 @pytest.mark.heavy

@@ -2,6 +2,7 @@
 
 import json
 
+import ignite  # noqa: F401 - or a `fedward predict` in this process could hide it from MONAI
 import nibabel
 import numpy as np
 import pytest
