@@ -28,11 +28,10 @@ def choose_encoding(draft: Draft, geometry: Geometry) -> None:
     if not parameters:
         return
     size = f"an exact update has {_EXACT_BYTES * parameters / 1e6:.0f} MB"
+    reason = f"{size}; rounding each round's change leaves a quarter of that"
     if draft.get("aggregation.secure"):
-        draft.choose("transport.encoding", "fp32", size)
-        draft.note_loss("transport.encoding", "transfers in int8", "the masks of aggregation.secure cannot be rounded")
-    else:
-        draft.choose("transport.encoding", "int8", f"{size}; rounding each round's change leaves a quarter of that")
+        reason += " in downloads, while masked uploads keep their size"
+    draft.choose("transport.encoding", "int8", reason)
 
 
 def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> int | None:

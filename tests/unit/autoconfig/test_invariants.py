@@ -107,7 +107,7 @@ def test_defaults_and_limits_change_only_themselves(study):
 
 @pytest.mark.parametrize("study", STUDIES)
 def test_a_protection_without_noise_keeps_the_training(study):
-    of_masks = {"aggregation.secure", "training.weightCap", "transport.encoding"}
+    of_masks = {"aggregation.secure", "training.weightCap"}
     assert study.changed_by({"aggregation.secure": True}) <= of_masks
     # A fine-tuned classifier lists the statistics for the checks among the tensors that travel.
     of_checks = {"training.predictionChecks", "training.coarseProfile", "model.trainable"}

@@ -38,10 +38,12 @@ def test_small_or_noisy_updates_stay_exact_and_frequent(given):
     assert steps(plan, [CT]) / plan.rounds.count <= 167
 
 
-@pytest.mark.parametrize("given", [{"transport": {"encoding": "fp32"}}, {"aggregation": {"secure": True}}])
-def test_exact_or_masked_updates_keep_the_rounds(given):
+@pytest.mark.parametrize(
+    ("given", "encoding"), [({"transport": {"encoding": "fp32"}}, "fp32"), ({"aggregation": {"secure": True}}, "int8")]
+)
+def test_exact_or_masked_updates_keep_the_rounds(given, encoding):
     plan = plan_for(CT, CT, CT, **given)
-    assert (plan.transport.encoding, plan.rounds.count) == ("fp32", plan_for(CT, CT, CT).rounds.count)
+    assert (plan.transport.encoding, plan.rounds.count) == (encoding, plan_for(CT, CT, CT).rounds.count)
 
 
 @pytest.mark.parametrize("rounds", [{"count": 500}, {"patience": 100}])
