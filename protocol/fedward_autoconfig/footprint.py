@@ -15,7 +15,11 @@ TRAINER_BYTES = 600 * 2**20
 """The memory of a trainer and its program before the first scan is read, without the network."""
 MOST_VOXELS_AT_ONCE = 2**20
 """A scan with more voxels than this is preprocessed block by block, to limit memory."""
+CACHE_SHARE = 0.5
+"""The share of a trainer's volume that preprocessed scans may take. The rest is for models and checkpoints."""
 
+_FILE_SYSTEM = 1.1
+"""A volume must be this much larger than its files."""
 _IMAGE = 4
 """The bytes for each voxel of one channel."""
 _TILED_IMAGE = 2
@@ -72,6 +76,11 @@ class Footprint:
     def memory(self) -> int:
         """The peak memory for the case, in bytes."""
         return max(self.preparing, self.scoring)
+
+
+def volume_gib(cached_bytes: float) -> int:
+    """Return the size in GiB of a trainer's volume whose cache holds so many bytes of preprocessed scans."""
+    return math.ceil(_FILE_SYSTEM * cached_bytes / CACHE_SHARE / 2**30)
 
 
 def checking_bytes(scan: ScanSize, channels: int) -> int:
