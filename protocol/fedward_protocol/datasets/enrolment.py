@@ -20,6 +20,7 @@ from fedward_protocol.datasets.name_index import Named, plain_path
 from fedward_protocol.datasets.opt_out_matching import LineMatch, Matches, match_lines, without_ending
 from fedward_protocol.datasets.opt_outs import Line, names_in_line, read_opt_outs
 from fedward_protocol.datasets.pools import is_pool, unpooled_name
+from fedward_protocol.datasets.seen_patients import earlier_uses, inflates_score, uses_of_near_duplicates
 from fedward_protocol.files import write_file
 
 VARIABLE = "FEDWARD_COHORTS"
@@ -259,8 +260,15 @@ class Enrolment:
         """Return the verdicts on the opt-out lines that are ambiguous or name nobody, which a person has to check."""
         gone = {member.patient for member in members if member.has_left}
         deleted = self._deleted(members)
-        doubted = (each for each in self.matches.verdicts if each.doubt)
-        return tuple(each for each in doubted if each.held or gone.isdisjoint(deleted.get(each.line, ())))
+        unsettled = []
+        for verdict in self.matches.verdicts:
+            if not verdict.doubt:
+                continue
+            if not verdict.held and gone.intersection(deleted.get(verdict.line, ())):
+                # The line fits no case because its patient has left, and their files were deleted.
+                continue
+            unsettled.append(verdict)
+        return tuple(unsettled)
 
     def _match(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> list[Member | None]:
         """Return each case's cohort member, or None if it has none. Cases of one name are matched in their order."""
@@ -282,54 +290,84 @@ class Enrolment:
         for line, listed in self._deleted(members).items():
             is_file = line.name != without_ending(plain_path(line.name).rpartition("/")[2])
             is_exact = not listed.isdisjoint(map(self._pseudonym, (line.text, line.name)))
-            leaving |= listed & incomplete if is_file and not is_exact else listed
+            if is_file and not is_exact:
+                # A loosely matched file can only belong to a patient who lacks one.
+                leaving |= listed & incomplete
+            else:
+                leaving |= listed
         return tuple(replace(member, has_left=True) if member.patient in leaving else member for member in members)
 
     def _new_members(
         self, candidates: Sequence[Candidate], earlier: Sequence[Member], say: Callable[[str], None]
     ) -> list[Member]:
-        searchable = self._searchable_members(candidates)
-        triples = zip(searchable, self._match(self._draft, candidates), self._excluded(candidates), strict=True)
-        members = [each for each, known, is_out in triples if known is None and not is_out]
+        """Return a member for each case that joins the cohort, in a split that respects the `earlier` jobs."""
+        members = self._joining(candidates)
         former = [self._member(replace(each, name=each.former_name)) for each in candidates if each.former_name]
-        inherited = _earlier_parts([*members, *former], [*earlier, *self._draft])
+        uses = earlier_uses([*members, *former], [*earlier, *self._draft])
+        if self._is_external:
+            return _without_seen_patients(members, uses, say)
+
         listed = {self._pseudonym(each.patient) for each in candidates if each.is_listed_for_test}
-        if trained := {patient for patient in listed if inherited.get(patient) == "training"}:
+        if trained := listed & _patients_in(uses, "training"):
+            # The hospital keeps them from training, and the model has seen them.
             say(f"{len(trained)} listed test patients are left out, because they trained an earlier model")
-            members = [replace(each, part="unused") if each.patient in trained else each for each in members]
-        if not (self._has_test or self._is_external):
-            tested = {patient for patient, part in inherited.items() if part == "test"}
-            if _has_only_tested(earlier):  # a former external site joins the training, and has no other patients
-                inherited = {patient: part for patient, part in inherited.items() if patient not in tested}
-            elif tested:
-                say(f"{len(tested)} test patients of model.initial are left out, and stay fit for a test")
-        if self._has_test and not self._is_external:
-            recognised = _earlier_parts([*members, *former, *self._draft], earlier)
-            members = self._within_earlier_test(members, recognised, candidates)
+            members = _leave_out(members, trained)
+
+        if self._has_test:
+            recognised = earlier_uses([*members, *former, *self._draft], earlier)
+            members = _within_earlier_test(members, recognised, listed)
             members = _without_later_visits(members, earlier, listed)
-        return [replace(member, part=self._part_after(member, inherited.get(member.patient))) for member in members]
+        elif _has_only_tested(earlier):
+            # A former external site joins the training, and has no other patients.
+            uses = {patient: use for patient, use in uses.items() if use != "test"}
+        elif tested := _patients_in(uses, "test"):
+            say(f"{len(tested)} test patients of model.initial are left out, and stay fit for a test")
 
-    def _within_earlier_test(
-        self, members: list[Member], inherited: Mapping[str, Part], candidates: Sequence[Candidate]
+        members = self._with_near_duplicates(members, uses, candidates)
+        return [replace(member, part=self._part_after(member, uses.get(member.patient))) for member in members]
+
+    def _joining(self, candidates: Sequence[Candidate]) -> list[Member]:
+        """Return a member for each case that may join the cohort, in the split of a job without ancestors."""
+        members = self._searchable_members(candidates)
+        drafted = self._match(self._draft, candidates)
+        joining = []
+        for member, known, is_excluded in zip(members, drafted, self._excluded(candidates), strict=True):
+            if known is not None:
+                # The program has passed this case before, in another list.
+                continue
+            if is_excluded:
+                # Nothing is recorded about a patient who has opted out.
+                continue
+            joining.append(member)
+        return joining
+
+    def _with_near_duplicates(
+        self, members: Sequence[Member], uses: Mapping[str, Part], candidates: Sequence[Candidate]
     ) -> list[Member]:
-        """Keep new patients out of the test if the site has an earlier one, unless the hospital lists them.
-
-        Their labels may be predictions of the earlier model, and both models must be scored on the same patients. A
-        new patient with a near copy in the test cannot train either, and is left out.
-        """
-        tested = {patient for patient, part in inherited.items() if part == "test"}
-        if not tested:
-            return members
-        listed = {self._pseudonym(each.patient) for each in candidates if each.is_listed_for_test}
-        groups = {self._pseudonym(each.patient): each.drawn_with for each in candidates if each.drawn_with}
-        tested_groups = {group for patient, group in groups.items() if patient in tested}
+        """Give each new patient the split that their near-duplicates had in the earlier jobs."""
+        groups: defaultdict[str, set[str]] = defaultdict(set)
+        declared = set()
+        for case in candidates:
+            if case.drawn_with:
+                groups[case.drawn_with].add(self._pseudonym(case.patient))
+            if case.is_listed_for_test or case.is_held_out:
+                declared.add(self._pseudonym(case.patient))
+        of_group = uses_of_near_duplicates(uses, groups.values())
 
         def part_of(member: Member) -> Part:
-            if member.patient in inherited or member.patient in listed:
+            use = of_group.get(member.patient)
+            if use is None or member.part == "unused":
                 return member.part
-            if groups.get(member.patient) in tested_groups:
+            if member.patient in uses:
+                # The patient's own earlier split decides.
+                return member.part
+            if member.patient in declared:
+                # The hospital's split outranks a resemblance.
+                return member.part
+            if use == "test":
+                # Training would spoil the earlier test, which takes no new patient.
                 return "unused"
-            return "training" if member.part == "test" else member.part
+            return use
 
         return [replace(member, part=part_of(member)) for member in members]
 
@@ -359,10 +397,15 @@ class Enrolment:
         """Return a member's split in a continued job, given the split that its patient had in the `earlier` jobs."""
         if earlier is None or member.part == "unused":
             return member.part
-        if self._is_external:
-            return "unused" if earlier == "training" else member.part
-        may_be_tested = member.part == "test" if self._is_fold else self._has_test
-        return "unused" if earlier == "test" and not may_be_tested else earlier
+        if earlier != "test":
+            return earlier
+        if not self._has_test:
+            # The patient stays fit for the test of a later job.
+            return "unused"
+        if self._is_fold and member.part != "test":
+            # Another fold tests this patient.
+            return "unused"
+        return "test"
 
     def _parts(
         self, candidates: Sequence[Candidate], matched: Sequence[Member | None], members: Sequence[Member]
@@ -373,13 +416,21 @@ class Enrolment:
         excluded = self.matches.excluded
 
         def part_of(case: Candidate, member: Member | None) -> Part:
-            if member is None or member.has_left or case.patient in excluded or not case.is_usable:
+            if member is None:
+                # The case was added after the cohort was fixed.
                 return "unused"
-            # Since the start, the dataset may have joined two patients, or given one's scans the name of another.
-            is_joined = member.part != "training" and case.patient in trained_patients
+            if member.has_left or case.patient in excluded:
+                return "unused"
+            if not case.is_usable:
+                return "unused"
+            if member.part != "training" and case.patient in trained_patients:
+                # Since the start, the dataset has joined this patient with one who trains.
+                return "unused"
             image = self._pseudonym(case.image)
-            is_swapped = image != member.image and owners.get(image, member.patient) != member.patient
-            return "unused" if is_joined or is_swapped else member.part
+            if image != member.image and owners.get(image, member.patient) != member.patient:
+                # The name now stands for the scan of another patient, who may be in another split.
+                return "unused"
+            return member.part
 
         return [part_of(case, member) for case, member in pairs]
 
@@ -437,25 +488,57 @@ def _has_only_tested(earlier: Sequence[Member]) -> bool:
     return all(each.part in ("test", "unused") for each in of_dataset)
 
 
+def _patients_in(uses: Mapping[str, Part], part: Part) -> set[str]:
+    return {patient for patient, use in uses.items() if use == part}
+
+
+def _leave_out(members: Sequence[Member], patients: set[str]) -> list[Member]:
+    return [replace(each, part="unused") if each.patient in patients else each for each in members]
+
+
+def _without_seen_patients(
+    members: Sequence[Member], uses: Mapping[str, Part], say: Callable[[str], None]
+) -> list[Member]:
+    """Leave the patients whom the model has seen out of an external test."""
+    seen = {patient for patient, use in uses.items() if inflates_score(use, "test")}
+    if seen:
+        say(f"{len(seen)} patients are left out of the test, because they trained or validated model.initial")
+    return _leave_out(members, seen)
+
+
+def _within_earlier_test(members: Sequence[Member], uses: Mapping[str, Part], listed: set[str]) -> list[Member]:
+    """Keep new patients out of the test if the site has an earlier one, unless the hospital has `listed` them.
+
+    Their labels may be predictions of the earlier model, and both models must be scored on the same patients.
+    """
+    if not _patients_in(uses, "test"):
+        return list(members)
+
+    def part_of(member: Member) -> Part:
+        if member.patient in uses or member.patient in listed:
+            return member.part
+        if member.part == "test":
+            return "training"
+        return member.part
+
+    return [replace(member, part=part_of(member)) for member in members]
+
+
 def _without_later_visits(members: Sequence[Member], earlier: Sequence[Member], listed: set[str]) -> list[Member]:
     """Leave out the cases that a test patient has gained since the earlier jobs, unless the patient is `listed`."""
-    tested = {mark for each in earlier if each.part == "test" for mark in (each.case, each.image)} - {""}
-    known = {each for each in members if each.case in tested or each.image in tested}
-    inherited = _earlier_parts(members, earlier)
-    patients = {each.patient for each in known if inherited[each.patient] == "test"} - listed
-    return [
-        replace(each, part="unused") if each.patient in patients and each not in known else each for each in members
-    ]
+    tested = [each for each in earlier if each.part == "test"]
+    names = {each.case for each in tested if each.case}
+    scans = {each.image for each in tested if each.image}
+    known_cases = {each for each in members if each.case in names or each.image in scans}
+    test_patients = _patients_in(earlier_uses(members, earlier), "test")
+    returning = test_patients & {each.patient for each in known_cases}
 
+    def part_of(member: Member) -> Part:
+        if member in known_cases or member.patient in listed:
+            return member.part
+        if member.patient in returning:
+            # Both models must be scored on the same cases.
+            return "unused"
+        return member.part
 
-def _earlier_parts(members: Sequence[Member], earlier: Sequence[Member]) -> dict[str, Part]:
-    """Return the split that each patient had in earlier jobs, by the patient's pseudonym.
-
-    A patient is recognised by their name, a case's name, or a scan's hash. Of several splits, training takes
-    precedence.
-    """
-    found: dict[str, Part] = {}
-    for part in reversed(USED_PARTS):  # training comes last, and wins
-        known = {mark for each in earlier if each.part == part for mark in (each.case, each.patient, each.image)} - {""}
-        found |= {each.patient: part for each in members if not known.isdisjoint((each.case, each.patient, each.image))}
-    return found
+    return [replace(member, part=part_of(member)) for member in members]

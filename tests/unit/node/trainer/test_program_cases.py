@@ -194,6 +194,24 @@ def test_a_patient_who_trained_one_of_two_earlier_models_is_not_scored(tmp_path,
     assert enrolment.predict([Candidate("scan", "ann", "test")], EarlierCases(KEY, members)) == [part]
 
 
+@pytest.mark.parametrize(("use", "part"), [("validation", "unused"), ("test", "test")])
+def test_an_external_test_leaves_out_a_patient_who_chose_the_model(tmp_path, use, part):
+    earlier = EarlierCases(KEY, (Member(pseudonym(KEY, "scan"), pseudonym(KEY, "ann"), use),))
+    enrolment = Enrolment(tmp_path, has_test=False, is_external=True)
+    assert enrolment.predict([Candidate("scan", "ann", "test")], earlier) == [part]
+
+
+@pytest.mark.parametrize("has_test", [True, False])
+@pytest.mark.parametrize("drawn", ["training", "validation"])
+@pytest.mark.parametrize(("use", "part"), [("training", "training"), ("validation", "validation"), ("test", "unused")])
+def test_a_new_near_duplicate_follows_the_earlier_split_of_its_original(tmp_path, has_test, drawn, use, part):
+    uses = {"original": use, "other": "training"}
+    members = tuple(Member(pseudonym(KEY, name), pseudonym(KEY, name), each) for name, each in uses.items())
+    cases = [Candidate(name, name, drawn, drawn_with="new") for name in ("new", "original")]
+    enrolment = Enrolment(tmp_path, has_test=has_test, is_external=False)
+    assert enrolment.predict(cases, EarlierCases(KEY, members))[0] == part
+
+
 def test_a_former_external_site_can_join_the_training(data, cohort):
     tested = tuple(Member(pseudonym(KEY, name), pseudonym(KEY, name), "test") for name in NAMES)
     write_file(cohort.fixed, Cohort(key_id(KEY), earlier=tested).to_json())
