@@ -22,11 +22,14 @@ from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Network, Normalization, Plan, Target
+from fedward_protocol.plan.effects import fields_where
 from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
 from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 _ARGUMENTS_OF_AXES = ("spatial_dims", "slice_axis", "mirror_axis")
+_COMPARED_IN_PARTS = ("model.network.args", "data.regions", "data.targets", "training.mirror", "training.normalization")
+"""The fields of which only some entries affect a model's predictions."""
 _ARGUMENTS_OF_TRAINING = ("trained_blocks",)
 """The arguments of a network that affect only its training, and not its predictions."""
 
@@ -267,17 +270,15 @@ def _preparation(plan: Plan) -> dict[str, Any]:
     Defaults and spellings are made uniform, so that the results for two plans can be compared.
     """
     training = plan.training
-    settings: dict[str, Any] = {
+    fields = fields_where(lambda effect: effect.prediction)
+    settings = {field: plan.value_of(field) for field in fields if field not in _COMPARED_IN_PARTS}
+    settings |= {
         "model.network.name": (plan.model.network or Network()).name,
         "data.modalities": [channel_name(name) for name in plan.data.modalities],
-        "data.lesion": plan.data.lesion,
-        "training.patch": training.patch,
-        "training.spacing": training.spacing,
         "training.resize": bool(training.resize),
         "training.fitWindows": bool(training.fit_windows),
         "training.robustScaling": bool(training.robust_scaling),
         "training.mirrorPrediction": bool(prediction_axes(plan)),
-        "training.pictureSize": training.picture_size,
         "training.activation": training.activation or "sigmoid",
         "training.largestComponent": training.largest_component or None,
     }

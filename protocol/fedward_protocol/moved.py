@@ -247,6 +247,8 @@ RENAMED: dict[str, str] = {
     "fedward_cli.report.comparison.Comparison": "fedward_cli.report.comparison.RunComparison",
     "fedward_cli.report.paired.scores.ByPatient": "fedward_cli.report.paired.measures.ByPatient",
     "fedward_cli.report.paired.scores.Patient": "fedward_cli.report.paired.measures.Patient",
+    "fedward_operator.site.study_terms.MAY_BE_OFF": "fedward_protocol.privacy.changes.MAY_BE_OFF",
+    "fedward_operator.site.study_terms.fixed_by_protection": "fedward_protocol.privacy.changes.fixed_by_protection",
     "fedward_cli.study.differences.Comparison": "fedward_cli.study.differences.JobChanges",
     "fedward_imaging.classification.network.SliceAttention": "fedward_imaging.classification.layers.SliceAttention",
     "fedward_imaging.classification.pictures.chosen_slices": "fedward_imaging.classification.slices.chosen_slices",

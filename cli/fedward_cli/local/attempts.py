@@ -9,6 +9,7 @@ from fedward_cli.folders.run import Attempt, Folder, plan_fields
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, parse, write_record
 from fedward_protocol.files import write_file
+from fedward_protocol.plan.effects import SplitEffect, effect_of
 
 
 class OtherRunError(InputError):
@@ -43,6 +44,8 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
             old = plan_fields(before.model_copy(update={"job": before.job}))  # with the defaults of newer fields
             new = plan_fields(plan)
             changed = sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
+            # The list is cut, so the changes that concern other patients come first.
+            changed.sort(key=lambda name: effect_of(name).split is SplitEffect.NONE)
             raise OtherRunError(
                 f"{folder.out}: contains a run of another plan; choose another --out, or none for numbered runs:",
                 *(_difference(name, old.get(name), new.get(name)) for name in changed[:10]),

@@ -28,20 +28,12 @@ from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.files import write_file
+from fedward_protocol.plan.effects import SplitEffect, fields_where
 
 _LONGEST_SETTING = 48
 _SPLIT_SEED = "data.splitSeed"
 _FOLD = "data.fold.number"
-_SPLIT_SETTINGS = (
-    "seed",
-    _SPLIT_SEED,
-    "data.dataset",
-    "data.validationFraction",
-    "data.testFraction",
-    _FOLD,
-    "data.fold.count",
-    "data.patientPattern",
-)
+_SPLIT_SETTINGS = fields_where(lambda effect: effect.split in (SplitEffect.TEST, SplitEffect.VALIDATION))
 
 
 def compare_runs(folders: Sequence[Path | str]) -> Table:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from fedward_cli.privacy.account import Account
 from fedward_cli.study.first_sheet import Row
-from fedward_operator.site.study_terms import fixed_by_protection
+from fedward_protocol.privacy.changes import fixed_by_protection
 
 _VARYING = {"model.network.name": "network", "rounds.count": "number of rounds"}
 

@@ -1,7 +1,7 @@
 """Compare a job with the most similar one that a hospital has approved.
 
-Every changed setting is reported as possibly weakening privacy, unless this module lists it as harmless. A newly added
-setting is therefore never overlooked.
+A change is marked as possibly weakening privacy by the rule that a study's approval follows, and also if it makes the
+site send its results more often.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from itertools import zip_longest
 from typing import Any
 
@@ -19,67 +18,13 @@ from pydantic import ValidationError
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import SiteJobSpec
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.effects import Disclosure, effect_of
+from fedward_protocol.privacy.changes import reveals_more, unapproved_fields
 
 _CODE = ("model.script.files.", "model.bundle.files.")
 _FILTERS = "privacy.filters"
+_ORDER = "the order of "
 _LONGEST_VALUE = 40
-
-_HARMLESS_TRAINING = (
-    "activation amp augmentation batchSize cacheRate cpuAmp foregroundFraction localEpochs localSteps loss mirror "
-    "normalization optimizer patch pictureSize proximal resize robustScaling spacing warmupSteps"
-)
-_STEPS = ("training.localEpochs", "training.localSteps", "training.batchSize")
-_HARMLESS = (
-    *(f"training.{name}*" for name in _HARMLESS_TRAINING.split()),
-    "training.differentialPrivacy.maxGradNorm",
-    f"{_FILTERS}.gaussianNoise*.maxNorm",
-    "activeDeadlineS",
-    "ancestors*",
-    "data.splitSeed",
-    "evaluation.direction",
-    "evaluation.metric",
-    "evaluation.surfaceTolerance",
-    "model.network.args*",
-    "model.network.name",
-    "model.network.pretrained",
-    "podTemplate*",
-    "resources*",
-    "rounds.deadlineS",
-    "rounds.graceS",
-    "rounds.patience",
-    "seed",
-    *(f"study.{name}" for name in ("title", "contact")),
-    "transport*",
-)
-_SAFER_IF_LOWER = (
-    "*.targetEpsilon",
-    "*.epsilon*",
-    "*.delta",
-    "*.keep",
-    "*.clip",
-    "*.maxNorm",
-    "data.testFraction",
-    "data.validationFraction",
-    "evaluation.maxMetrics",
-    "rounds.count",
-)
-_SAFER_IF_HIGHER = ("*.noiseMultiplier", "*.multiplier", "*.colludingSites", "evaluation.every", "rounds.quorum")
-_SAFER_IF_SET = ("training.differentialPrivacy", "evaluation.noise", "aggregation.secure", "privacy.*")
-_SAFER_IF_UNSET = (
-    "*.sharedNoise",
-    "data.testFraction",
-    "evaluation.maxMetrics",
-    "evaluation.subgroups*",
-    "evaluation.trainAlone",
-    "image",
-    "model.bundle",
-    "model.initial",
-    "model.script",
-    "training.coarseProfile",
-    "training.largestComponent",
-    "training.penalties",
-    "training.predictionChecks",
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,8 +49,9 @@ class _Change:
         """The approximate number of settings that this change covers."""
         return max(len(each) if isinstance(each, dict) else 1 for each in (self.before, self.now))
 
-    def matches(self, patterns: tuple[str, ...]) -> bool:
-        return any(fnmatchcase(self.name, pattern) for pattern in patterns)
+    def lies_in(self, field: str) -> bool:
+        """Return whether this is a change of a field, or of a part of it."""
+        return f"{self.name.removeprefix(_ORDER)}.".startswith(f"{field}.")
 
 
 def compare(subject: Subject) -> JobChanges | None:
@@ -114,13 +60,15 @@ def compare(subject: Subject) -> JobChanges | None:
     found = []
     for other in subject.approved_before:
         with suppress(ValidationError):
-            before = _settings(Plan.parse(other.plan.encode()), other)
-            found.append((f"{other.job.namespace}/{other.job.name}", list(_changes(before, now))))
+            plan = Plan.parse(other.plan.encode())
+            changes = list(_changes(_settings(plan, other), now))
+            found.append((f"{other.job.namespace}/{other.job.name}", changes, plan))
     if not found:
         return None
-    job, changes = min(found, key=lambda each: sum(change.size for change in each[1]))
-    weakenings = [_describe(change) for change in changes if _may_weaken(change, subject.plan)]
-    others = [_describe(change) for change in changes if not _may_weaken(change, subject.plan)]
+    job, changes, approved = min(found, key=lambda each: sum(change.size for change in each[1]))
+    revealing = _revealing_fields(subject, approved)
+    weakenings = [_describe(change) for change in changes if _may_weaken(change, revealing)]
+    others = [_describe(change) for change in changes if not _may_weaken(change, revealing)]
     return JobChanges(job, weakenings, others)
 
 
@@ -144,7 +92,7 @@ def _changes(before: Mapping[str, Any], now: Mapping[str, Any], prefix: str = ""
         name, old, new = f"{prefix}{key}", before.get(key), now.get(key)
         if isinstance(old, dict) and isinstance(new, dict):
             if name == _FILTERS and [each for each in old if each in new] != [each for each in new if each in old]:
-                yield _Change(f"the order of {name}", list(old), list(new))
+                yield _Change(f"{_ORDER}{name}", list(old), list(new))
             yield from _changes(old, new, f"{name}.")
         elif old != new and _are_tables(old, new):
             yield from _changes(_by_position(old), _by_position(new), f"{name}.")
@@ -160,32 +108,24 @@ def _by_position(rows: Any) -> dict[str, Any]:
     return {str(position): row for position, row in enumerate(rows)}
 
 
-def _may_weaken(change: _Change, plan: Plan) -> bool:
-    private = plan.training.differential_privacy
-    if change.name.startswith(_CODE):
-        return True
-    if change.name in _STEPS and private and private.noise_multiplier:  # ε then depends on them
-        return True
-    draws_split = change.name == "data.splitSeed" or (change.name == "seed" and plan.data.split_seed is None)
-    if draws_split and private and not plan.evaluation.noise:  # protected patients are held out instead
-        return True
-    if change.matches(_HARMLESS):
-        return False
-    if _is_unset(change.before) and _is_unset(change.now):
-        return False
-    if _is_unset(change.before):
-        return not change.matches(_SAFER_IF_SET)
-    if _is_unset(change.now):
-        return not change.matches(_SAFER_IF_UNSET)
-    if change.matches(_SAFER_IF_LOWER):
-        return bool(change.now > change.before)
-    if change.matches(_SAFER_IF_HIGHER):
-        return bool(change.now < change.before)
-    return True
+def _revealing_fields(subject: Subject, approved: Plan) -> set[str]:
+    """Return the fields whose change can reveal more than the approved plan, by their names in `_settings`."""
+    required_filters = subject.policy.privacy.required_filters if subject.policy else ()
+    unapproved = unapproved_fields(subject.plan, approved, required_filters)
+    fields = {field for field in unapproved if effect_of(field).disclosure is not Disclosure.SIGNED}
+    if "job.namespace" in fields:
+        fields.add("namespace")
+    if "data.splitSeed" in fields and subject.plan.data.split_seed is None:
+        fields.add("seed")
+    if subject.image:
+        fields.add("image")  # without one, the hospital's own image runs
+    return fields
 
 
-def _is_unset(value: Any) -> bool:
-    return value is None or value is False or value == []
+def _may_weaken(change: _Change, revealing: set[str]) -> bool:
+    if any(change.lies_in(field) for field in revealing):
+        return True
+    return reveals_more(effect_of(change.name).repeats, change.before, change.now)
 
 
 def _describe(change: _Change) -> str:

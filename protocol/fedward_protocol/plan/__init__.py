@@ -6,6 +6,7 @@ To add a field of a job:
 2. Give it a default and `exclude_if`, because older sites reject a plan with unknown fields.
 3. Add a `Capability` with its first release. If that row names the field, the hub explains why a site cannot have it.
 4. If only some tasks use it, mark it with `AppliesTo`. Refusals, the model card and the reference follow from that.
+5. Give it a row in `effects.py`, which says whether it changes the split, the disclosure or the prediction.
 """
 
 from fedward_protocol.plan.aggregation import (

@@ -13,6 +13,7 @@ from pydantic import (
     ValidationError,
     model_validator,
 )
+from pydantic.alias_generators import to_snake
 
 from fedward_protocol.datasets.patient_split import seed_of_split
 from fedward_protocol.plan.aggregation import Aggregation, FedAvg
@@ -152,6 +153,13 @@ class Plan(Frozen):
         The number of metrics is limited because they leave a site without noise.
         """
         return needed_metrics(len(self.data.regions or ())) if self.model.is_built_in else MOST_METRICS
+
+    def value_of(self, path: str) -> Any:
+        """Return the value of a field such as `training.batchSize`, or None if its section is not set."""
+        value: Any = self
+        for key in path.split("."):
+            value = getattr(value, to_snake(key), None)
+        return value
 
     def canonical(self) -> bytes:
         """Return the bytes that the digest is taken over.

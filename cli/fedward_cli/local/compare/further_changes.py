@@ -8,19 +8,9 @@ from dataclasses import dataclass
 from fedward_cli.local.compare.variants import ALONE, FEDERATED, Variant, reference_of
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.scores import Trained
+from fedward_protocol.plan.effects import effect_of
 from fedward_protocol.text import listed
 
-_NO_PART_OF_THE_METHOD = (
-    "job.",
-    "ancestors",
-    "sites",
-    "seed",
-    "evaluation.externalSites",
-    "rounds.deadlineS",
-    "rounds.graceS",
-    "rounds.quorum",
-)
-"""The fields that only say which run this is, who takes part, and how long a round waits for them."""
 _ALGORITHM = "aggregation.algorithm"
 _NETWORK = "model.network.name"
 _LONGEST_VALUE = 20
@@ -74,7 +64,7 @@ def _further_fields(row: _Row, reference: _Row) -> list[str]:
     differing = {
         _whole_feature(field, row, reference)
         for field in {*row.settings, *reference.settings}
-        if row.settings.get(field) != reference.settings.get(field) and not field.startswith(_NO_PART_OF_THE_METHOD)
+        if row.settings.get(field) != reference.settings.get(field) and effect_of(field).method
     }
     return sorted(field for field in differing if not any(each.touches(field) for each in overrides))
 

@@ -14,6 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.overrides import Override, parse_override
+from fedward_protocol.plan.effects import SplitEffect, fields_where
 from fedward_protocol.text import listed
 
 Kind = Literal["federated", "pooled", "alone"]
@@ -23,20 +24,20 @@ ALONE: Kind = "alone"
 _KINDS: dict[str, Kind] = {FEDERATED: FEDERATED, POOLED: POOLED, ALONE: ALONE}
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
-_OF_ALL_VARIANTS = {
+_OF_ALL_VARIANTS = fields_where(lambda effect: effect.split in (SplitEffect.SITES, SplitEffect.TEST) or effect.outputs)
+"""The fields that no variant may change."""
+_USUAL_REMEDY = "all variants have the same test patients; use --set"
+_REMEDIES = {
     "seed": "use --seeds, or --set seed for the first of them",
     "sites": "all variants have the same sites",
     "data.dataset": "all variants have the same data",
     "data.format": "all variants have the same data",
-    "data.patientPattern": "all variants have the same test patients; use --set",
-    "data.splitSeed": "all variants have the same test patients; use --set",
     "data.testFraction": "all variants have the same test patients; use --test-fraction",
     "data.fold": "all variants have the same test patients; use --folds",
     "data.targets": "all variants predict the same; use --target",
     "data.regions": "all variants predict the same; use --set",
     "evaluation.externalSites": "all variants have the same test patients; use --external-site",
 }
-"""The fields that no variant may change, each with the reason or the remedy."""
 _SECTIONS_OF_PATIENTS = ("data", "evaluation")
 
 
@@ -160,8 +161,9 @@ def _check(variant: Variant) -> None:
     if not _NAME.fullmatch(variant.name):
         raise InputError(f"variant {variant.name!r}: use up to 63 letters, digits, dots and hyphens in its name")
     for override in variant.overrides:
-        for field, remedy in _OF_ALL_VARIANTS.items():
+        for field in _OF_ALL_VARIANTS:
             if override.touches(field):
+                remedy = _REMEDIES.get(field, _USUAL_REMEDY)
                 raise InputError(f"{override.origin}: a variant cannot change {field}: {remedy}")
         if (section := override.keys[-1]) in _SECTIONS_OF_PATIENTS and override.keys == ["spec", section]:
             raise InputError(

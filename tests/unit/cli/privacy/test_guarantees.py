@@ -178,8 +178,8 @@ CLIP = APPROVED.privacy.filters[0].model_dump(by_alias=True)
         ({"aggregation": {"secure": False}}, "aggregation.secure", True),
         ({"rounds": {"quorum": 3}}, "rounds.quorum: was 4, is 3", True),
         ({"rounds": {"count": 400}}, "rounds.count: was 40, is 400", True),
-        ({"model": {"initial": "a" * 64}}, "model.initial", True),
-        ({"data": {"validationFraction": 0.8}}, "data.validationFraction", True),
+        ({"model": {"initial": "a" * 64}}, "model.initial", False),
+        ({"data": {"validationFraction": 0.8}}, "data.validationFraction", False),
         ({"sites": [*FIVE, "western-outpost"]}, "western-outpost", False),
     ],
 )
@@ -191,7 +191,7 @@ def test_a_comparison_shows_every_weakening_however_much_else_differs(change, na
         return text
 
     harmless = {"amp": False, "batchSize": 3, "cacheRate": 0.5, "localEpochs": 7, "loss": "DiceCE", "proximal": 1}
-    weaker = changed(changed(APPROVED, **change), seed=5, training=harmless)
+    weaker = changed(changed(APPROVED, **change), seed=5, data={"splitSeed": 0}, training=harmless)
     assert named in weakenings(APPROVED, weaker)
     assert (weakenings(weaker, APPROVED) == "") == is_reverse_safer
 

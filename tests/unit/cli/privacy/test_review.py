@@ -179,7 +179,7 @@ def test_a_job_is_compared_with_the_closest_approved_one():
     plan = plan_for(model=script(**{"train.py": "import os\n"}))
     found = review(subject(plan, approved_before=(site_job(), site_job(close))))
     assert dict(found.facts)["Differences"].endswith(
-        "May protect less: the code file train.py has changed. Others: seed: was 1, is 0"
+        "May protect less: the code file train.py has changed; seed: was 1, is 0"
     )
 
 

@@ -9,11 +9,15 @@ from tests.unit.autoconfig import factories
 from tests.unit.autoconfig.classification import test_classification as classifiers
 from tests.unit.operator.site.conftest import plan_for, resource, site_job
 
+from fedward_cli.study.differences import compare
+from fedward_cli.study.subject import Subject
 from fedward_operator import naming
-from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.site.study_terms import MAY_BE_OFF, MAY_VARY, MAY_VARY_IN_REQUEST, fields_outside, study_digest
+from fedward_operator.api.job import Resources, SiteJobSpec
+from fedward_operator.site.study_terms import MAY_VARY_IN_REQUEST, fields_outside, study_digest
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import GaussianNoise, Plan, Study
+from fedward_protocol.plan.effects import EFFECTS
+from fedward_protocol.privacy.changes import MAY_BE_OFF, MAY_VARY
 
 NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}
 SECURE = {"aggregation.secure": True}
@@ -63,7 +67,7 @@ OTHER_VALUES = {
     "evaluation.subgroups": {"sex": ["female"]},
     **{f"study.{field.alias}": "other" for field in Study.model_fields.values()},
 }
-"""Another value for each field that a study fixes. A new field of the plan belongs here, or into `MAY_VARY`."""
+"""Another value for each field that a study fixes. A new field belongs here, unless its row lets it vary."""
 
 
 def plan_with(settings):
@@ -81,22 +85,28 @@ def view(plan, labels=None, **request):
     return view_site_job(resource("brain", site_job(plan, **request), labels=labels))
 
 
-def outside(approved, changes, *more):
-    return fields_outside(view(plan_with(approved | changes)), view(plan_with(approved)), *more)
+def outside(approved, changes, *more, **options):
+    return fields_outside(view(plan_with(approved | changes)), view(plan_with(approved)), *more, **options)
 
 
-def paths_of(annotation, prefix=""):
+def marked_in_review(approved, changes):
+    before = SiteJobSpec.model_validate(view(plan_with(approved)).spec)
+    subject = Subject(plan_with(approved | changes), "north", None, None, Resources(), "", approved_before=(before,))
+    return compare(subject).weakenings
+
+
+def paths_of(annotation, prefix="", whole=OTHER_VALUES):
     """Yield the path of each section and field of a schema. A list counts as one field."""
     if get_origin(annotation) in (tuple, dict):
         return
     for each in get_args(annotation):
-        yield from paths_of(each, prefix)
+        yield from paths_of(each, prefix, whole)
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         for name, field in annotation.model_fields.items():
             path = prefix + (field.alias or name)
             yield path
-            if path not in OTHER_VALUES:
-                yield from paths_of(field.annotation, f"{path}.")
+            if path not in whole:
+                yield from paths_of(field.annotation, f"{path}.", whole)
 
 
 PATHS = set(paths_of(Plan))
@@ -107,8 +117,55 @@ FIELDS = PATHS - {path.rpartition(".")[0] for path in PATHS}
 def test_each_field_of_the_schema_that_is_not_listed_puts_a_job_outside(field):
     approved = {field: 2} if field.endswith("noiseMultiplier") else NOISY
     change = {field: OTHER_VALUES[field]}
-    assert outside(approved, change) == [field]
+    assert outside(approved, change, may_protect_more=False) == [field]
+    protects_more = field in ("aggregation.secure", "privacy.filters", f"{PRIVATE}.sharedNoise.colludingSites")
+    assert outside(approved, change) == ([] if protects_more else [field])
+    is_harmless = protects_more or field in ("study.title", "study.contact")
+    assert bool(marked_in_review(approved, change)) != is_harmless
     assert study_digest(view(plan_with(approved))) != study_digest(view(plan_with(approved | change)))
+
+
+def test_each_field_has_a_row_in_the_table_of_effects():
+    paths = set(paths_of(Plan, whole=()))
+    sections = {path.rpartition(".")[0] for path in paths}
+    assert paths - sections - EFFECTS.keys() == set()
+    assert EFFECTS.keys() - paths == set()
+
+
+CLIP = {"name": "normClip", "maxNorm": 5}
+SPARSE = {"name": "percentile", "keep": 0.1}
+FILTERS = "privacy.filters"
+
+
+@pytest.mark.parametrize(
+    ("approved", "changes", "is_covered"),
+    [
+        ({}, SECURE, True),
+        ({"training.weightCap": 9}, SECURE | {"aggregation.weightExponent": 0.5}, True),
+        ({}, {"aggregation.algorithm": "FedAvgM"}, True),
+        ({}, {FILTERS: [CLIP]}, True),
+        ({FILTERS: [CLIP]}, {FILTERS: [CLIP | {"maxNorm": 1}, SPARSE]}, True),
+        ({FILTERS: [CLIP]}, {FILTERS: [CLIP | {"maxNorm": 6}]}, False),
+        ({FILTERS: [CLIP, NOISE]}, {FILTERS: [NOISE, CLIP]}, False),
+        (SECURE, {FILTERS: [NOISE]}, True),
+        (SECURE, {FILTERS: [NOISE | {"multiplier": 1e-9}]}, False),
+        (SECURE, {FILTERS: [SPARSE]}, False),
+        (SECURE, {FILTERS: [CLIP]}, False),
+        ({}, {f"{PRIVATE}.targetEpsilon": 3}, True),
+        ({}, {f"{PRIVATE}.targetEpsilon": 100}, False),
+        ({"data.targets": [{"name": "grade"}]}, {f"{PRIVATE}.targetEpsilon": 3}, False),
+        ({}, {"evaluation.noise.epsilon": 3}, True),
+        ({}, {"evaluation.noise.epsilon": 50}, False),
+        (NOISY, {f"{PRIVATE}.targetEpsilon": 1}, True),
+        ({"data.testFraction": 0.2}, {"data.testFraction": 0.19}, False),
+        ({}, {"data.validationFraction": 0.19}, False),
+        ({}, {"seed": 3}, False),
+        ({FILTERS: [{"name": "exclude", "tensors": ["*norm*"]}]}, {"model.network.name": "VNet"}, False),
+    ],
+)
+def test_review_and_study_agree_on_what_releases_nothing_further(approved, changes, is_covered):
+    assert (outside(approved, changes) == []) == is_covered
+    assert (marked_in_review(approved, changes) == []) == is_covered
 
 
 def test_the_listed_fields_exist():
@@ -144,7 +201,7 @@ def test_a_stored_approval_keeps_its_digest():
         (SECURE | {"training.weightCap": 9}, {"aggregation.secure": False}, ["aggregation.secure"]),
         (NOISY, {"rounds.count": 50}, []),
         (NOISY, {PRIVATE: None}, [PRIVATE]),
-        (NOISY, {f"{PRIVATE}.sharedNoise": None}, [f"{PRIVATE}.sharedNoise"]),
+        (NOISY, {f"{PRIVATE}.sharedNoise": None}, []),
         ({f"{PRIVATE}.noiseMultiplier": 2}, {"training.localSteps": 50}, ["training.localSteps"]),
         ({"privacy.filters": [NOISE]}, {"rounds.count": 50}, ["rounds.count"]),
         ({"model.local": ["head.*"]}, {"model.network.name": "VNet"}, ["model.network.name"]),
