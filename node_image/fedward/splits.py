@@ -18,6 +18,7 @@ from fedward.job_file import Job
 from fedward.withdrawals import check_enforced, match_withdrawals
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.enrolment import Enrolment
+from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data
@@ -222,7 +223,14 @@ def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, 
     for group, own, is_usable in zip(groups, declared, are_usable, strict=True):
         is_left_out = own == "unused" or (own == "test" and of_group[group] != "test")
         parts.append(of_group[group] if is_usable and not is_left_out else "unused")
-    return parts
+    data = Data.model_validate(job.plan["data"])
+    if not data.fits_split:
+        return parts
+    drawn = [
+        DrawnPatient(each.named.patient, group, part) for each, group, part in zip(cases, groups, parts, strict=True)
+    ]
+    moves = fit_split(drawn, {*declared, *proposed}, job.min_cases, seed_of_split(job.plan["seed"], data.split_seed))
+    return [part if part == "unused" else moves.get(group, part) for group, part in zip(groups, parts, strict=True)]
 
 
 def _by_part(groups: Sequence[str], parts: Sequence[Part | None]) -> dict[Part | None, set[str]]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -53,7 +52,7 @@ def load_features(
         return check_each(folder, lambda at: store.check(folder, folder.cases[at], channels, keep), needs, threads)
 
     with thread_with_all_cores() as backbone, one_torch_thread():
-        split = _load(job.folders, plan, check, is_external=plan.is_external(job.site))
+        split = _load(job, plan, check)
     store.drop_unused()
     return split
 
@@ -72,7 +71,7 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[P
         return lambda: torch.from_numpy(reader.read()["pictures"])
 
     prepared = PreparedCases(plan, job.state, classification_footprint, prepare, wrap, len(job.folders))
-    split = _load(job.folders, plan, partial(prepared.check, threads=threads), is_external=plan.is_external(job.site))
+    split = _load(job, plan, partial(prepared.check, threads=threads))
     prepared.warn_of_uncached()
     return split
 
@@ -82,15 +81,13 @@ def classes_in(examples: Sequence[Example[Any]]) -> Classes:
     return np.array([[UNKNOWN if each is None else each for each in example.classes] for example in examples], np.int64)
 
 
-def _load(
-    folders: Sequence[Path], plan: Plan, check: Callable[[Folder], list[Checked[T]]], *, is_external: bool
-) -> Split[Example[T]]:
+def _load(job: fedward.Job, plan: Plan, check: Callable[[Folder], list[Checked[T]]]) -> Split[Example[T]]:
     """Load and split the cases of each dataset folder separately, and join the results.
 
     Only a baseline, which trains on the pooled data of all sites, has several folders. Its case names get a prefix.
     """
-    selection = Selection.for_job(plan, is_external=is_external)
-    splits = [examples_of_job(open_dataset(root, selection).check(check)) for root in folders]
+    selection = Selection.for_job(plan, is_external=plan.is_external(job.site), min_cases=job.min_cases)
+    splits = [examples_of_job(open_dataset(root, selection).check(check)) for root in job.folders]
     if len(splits) == 1:
         return splits[0]
     return Split(

@@ -285,7 +285,7 @@ class Dataset:
         if self.selection.is_external:
             splits = [TEST if each.is_usable else "" for each in checked]
         else:
-            splits = split_cases(self.folder, checked, data, self.selection.seed, drawn_with)
+            splits = split_cases(self.folder, checked, data, self.selection.seed, drawn_with, self.selection.min_cases)
         return CheckedDataset(
             self, list(map(PlacedCase, checked, patients, splits)), near_copies.with_splits(splits), drawn_with
         )

@@ -35,6 +35,7 @@ class Selection:
         searches_near_copies: False for the trainer of an external site, which draws no split.
         joins_near_copies: A drawn split keeps near copies together. A private job must not: one patient's scan would
             decide whether others train or are scored, and the noise covers only that patient's own contribution.
+        min_cases: The `minCases` of the hospital's policy, to which `data.fitSplit` fits the drawn groups.
     """
 
     data: Data = field(default_factory=lambda: Data(dataset="checked"))
@@ -48,9 +49,10 @@ class Selection:
     counts_empty_targets: bool = False
     joins_near_copies: bool = True
     searches_near_copies: bool = True
+    min_cases: int = 0
 
     @classmethod
-    def for_job(cls, plan: Plan, *, is_external: bool = False) -> Selection:
+    def for_job(cls, plan: Plan, *, is_external: bool = False, min_cases: int = 0) -> Selection:
         """Return the settings with which a site opens its dataset for the job with this plan.
 
         Raises:
@@ -69,6 +71,7 @@ class Selection:
             counts_empty_targets=is_private,
             joins_near_copies=not may_be_private(plan.training, plan.evaluation, plan.model.script),
             searches_near_copies=not is_external,
+            min_cases=min_cases,
         )
 
     @classmethod

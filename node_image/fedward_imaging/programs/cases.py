@@ -45,7 +45,7 @@ def load_cases(job: Job) -> SiteCases:
     if not all(job.classes.values()):
         raise RefusedError(Reason.LABEL_CONVENTION, "a target has no classes; list them in data.targets")
     selection = replace(
-        Selection.for_job(plan, is_external=plan.is_external(job.site)),
+        Selection.for_job(plan, is_external=plan.is_external(job.site), min_cases=job.min_cases),
         data=plan.data.with_known_format(),
         task=task_of_job(None, has_targets=bool(plan.data.targets)),
     )

@@ -60,6 +60,7 @@ def load_cases(
     cache_folder: Path | Cache | None = None,
     *,
     is_external: bool = False,
+    min_cases: int = 0,
 ) -> Split[Item]:
     """Check and prepare the cases of all folders; each folder is divided by itself.
 
@@ -76,7 +77,7 @@ def load_cases(
         check_labels(folder, plan.data)
         return prepared.check(folder, threads)
 
-    selection = Selection.for_job(plan, is_external=is_external)
+    selection = Selection.for_job(plan, is_external=is_external, min_cases=min_cases)
     splits = [cases_of_job(open_dataset(root, selection).check(check)) for root in folders]
     prepared.warn_of_uncached()
     used = [item for split in splits for item in split.training + split.validation]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -12,7 +12,7 @@ import numpy as np
 from pydantic import ValidationError
 
 from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations
-from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.discovery.account import Account, account_of
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.files import walk
@@ -51,6 +51,7 @@ from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.pools import is_pool, read_pool
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -97,6 +98,7 @@ class Survey:
         declares_patients: whether the patient of every used case is declared.
         near_copies: the signatures of the scans and their similar pairs, which stay at the site too.
         class_patients: the patients of `statistics` by target and class, including classes that must not be named.
+        split: the number of patients in each split, which stays at the site too.
     """
 
     inspection: Inspection
@@ -114,6 +116,7 @@ class Survey:
     declares_patients: bool = False
     class_patients: dict[tuple[str, str], int] = field(default_factory=dict)
     near_copies: NearCopies = field(default_factory=NearCopies)
+    split: SplitSizes | None = None
 
 
 def survey(
@@ -169,6 +172,7 @@ def survey(
         may_lack_channels=may_lack_channels,
         joins_near_copies=joins_near_copies,
         is_external=is_external,
+        min_cases=min_cases,
     )
     if is_pool(root) and read_pool(root).splits == {TEST}:
         selection = replace(selection, is_external=True)  # it can serve no other purpose
@@ -211,6 +215,7 @@ def survey(
     placed = [(each.case, each.split) for each in checked.used]
     patient_of = {each.case.name: each.patient for each in checked.cases}
     tests = {each.case.name for each in dataset.declared() if each.split == TEST}
+    sizes = Counter(split for _, split in {(each.patient, each.split) for each in checked.used})
     return Survey(
         inspection=checked.counts(),
         statistics=statistics,
@@ -226,6 +231,7 @@ def survey(
         set_aside=len(dataset.set_aside),
         declares_patients=all(has_declared_patient(case, folder, data) for case, _ in placed),
         near_copies=checked.near_copies,
+        split=SplitSizes(sizes[TRAINING], sizes[VALIDATION], sizes[TEST]),
         declared_tests=sum(each.is_usable and each.case.name in tests for each in checked.read),
     )
 

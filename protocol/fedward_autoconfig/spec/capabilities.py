@@ -130,6 +130,8 @@ class Capability(Enum):
         only_with="aggregation.secure",
     )
 
+    FIT_SPLIT = Requirement((0, 10), Provider.BOTH, "a split that is fitted to minCases", "data.fitSplit")
+
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""
         return _is_needed(self.value, spec)

@@ -26,7 +26,12 @@ def reserve_for_test(patients: set[str], usable: set[str], count: int, seed: int
     `usable` are those among them whose cases can be used. Of two or more of these, at least one is chosen,
     and never all.
     """
-    return _first(_ranked(patients, seed)[::-1], usable, count)
+    return _first(rank_for_test(patients, seed), usable, count)
+
+
+def rank_for_test(patients: Iterable[str], seed: int) -> list[str]:
+    """Return the patients in the order in which the test takes them. The validation draws from the other end."""
+    return _ranked(patients, seed)[::-1]
 
 
 class Folds:

@@ -172,6 +172,22 @@ class Data(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    fit_split: (
+        Annotated[
+            bool,
+            Field(
+                description="Hold out no drawn group below a site's minCases: a test of at least half of it grows, "
+                "and any other such group trains. Folds and declared splits stay. model.auto sets it"
+            ),
+            AppliesTo(bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def fits_split(self) -> bool:
+        """Whether `fit_split` applies. Folds keep their patients, because they must test each one exactly once."""
+        return bool(self.fit_split) and self.fold is None
 
     @property
     def region_names(self) -> tuple[str, ...]:

@@ -377,6 +377,11 @@ spec:
                       margin. If left out, it sees whole scans. Task: classification. Your own MONAI bundle ignores it'
                     minLength: 1
                     maxLength: 64
+                  fitSplit:
+                    type: boolean
+                    description: 'Hold out no drawn group below a site''s minCases: a test of at least half of it grows, and
+                      any other such group trains. Folds and declared splits stay. model.auto sets it. Your own MONAI bundle
+                      ignores it'
               sites:
                 type: object
                 description: Participating sites
@@ -1703,11 +1708,12 @@ spec:
             == has(oldSelf.spec.data.labelValues) && (!has(self.spec.data.labelValues) || self.spec.data.labelValues == oldSelf.spec.data.labelValues))
             && (has(self.spec.data.targets) == has(oldSelf.spec.data.targets) && (!has(self.spec.data.targets) || self.spec.data.targets
             == oldSelf.spec.data.targets)) && (has(self.spec.data.lesion) == has(oldSelf.spec.data.lesion) && (!has(self.spec.data.lesion)
-            || self.spec.data.lesion == oldSelf.spec.data.lesion)))) && (has(self.spec.sites) == has(oldSelf.spec.sites) &&
-            (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study) == has(oldSelf.spec.study)
-            && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed) == has(oldSelf.spec.seed)
-            && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training) == has(oldSelf.spec.training)
-            && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
+            || self.spec.data.lesion == oldSelf.spec.data.lesion)) && (has(self.spec.data.fitSplit) == has(oldSelf.spec.data.fitSplit)
+            && (!has(self.spec.data.fitSplit) || self.spec.data.fitSplit == oldSelf.spec.data.fitSplit)))) && (has(self.spec.sites)
+            == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study)
+            == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed)
+            == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training)
+            == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
             ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs
             : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs
             == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)

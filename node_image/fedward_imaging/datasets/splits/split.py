@@ -14,6 +14,7 @@ from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, C
 from fedward_imaging.datasets.near_copies.search import groups_of
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases, has_declared_patient
 from fedward_imaging.datasets.splits.split_files import follow_split_json
+from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.plan import Data, Fold
 from fedward_protocol.reasons import RefusedError
@@ -63,7 +64,12 @@ def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str
 
 
 def split_cases(
-    folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int, drawn_with: Mapping[str, str] | None = None
+    folder: Folder,
+    checked: Sequence[Checked[Any]],
+    data: Data,
+    seed: int,
+    drawn_with: Mapping[str, str] | None = None,
+    min_cases: int = 0,
 ) -> list[str]:
     """Return the split of each checked case: "training", "validation", "test", or "" if it is unusable or a duplicate.
 
@@ -71,7 +77,8 @@ def split_cases(
     Unusable cases take part in the assignment, so a damaged file moves another patient only if a split would otherwise
     be empty.
 
-    A patient in `drawn_with` shares the lot of the patient named there, unless that leaves a split empty.
+    A patient in `drawn_with` shares the lot of the patient named there, unless that leaves a split empty. With
+    `data.fitSplit`, the drawn groups are then fitted to `min_cases`.
     """
     entries = _with_test_patients(folder, data)
     # Reading may have joined patients, whose cases have the same images.
@@ -80,15 +87,28 @@ def split_cases(
         for entry, patient, each in zip(entries, case_patients(folder, data, checked), checked, strict=True)
     ]
     seed = seed_of_split(seed, data.split_seed)
-    apart = _draw(entries, checked, data, seed)
-    if not drawn_with:
-        return apart
+    lots = _join_lots(entries, checked, data, seed, drawn_with) if drawn_with else entries
+    splits = _draw(lots, checked, data, seed)
+    if not data.fits_split:
+        return splits
+    drawn = [
+        DrawnPatient(entry.patient, lot.patient, split) for entry, lot, split in zip(entries, lots, splits, strict=True)
+    ]
+    moves = fit_split(drawn, {case.side for case in folder.cases}, min_cases, seed)
+    return [moves.get(each.group, each.split) if each.split else "" for each in drawn]
+
+
+def _join_lots(
+    entries: list[_Entry], checked: Sequence[Checked[Any]], data: Data, seed: int, drawn_with: Mapping[str, str]
+) -> list[_Entry]:
+    """Give the patients who are drawn together one name, unless that would leave a split empty."""
     joined = [replace(entry, patient=drawn_with.get(entry.patient, entry.patient)) for entry in entries]
-    together = _draw(joined, checked, data, seed)
     if data.fold:  # all folds must decide alike, or they would test a patient twice
         lots = _patients_in(joined, _Split.TRAINING, _Split.UNDECIDED) & _sound_patients(joined)
-        return together if len(lots) >= len(SPLITS) else apart
-    return together if set(together) >= set(apart) else apart
+        return joined if len(lots) >= len(SPLITS) else entries
+    together = _draw(joined, checked, data, seed)
+    apart = _draw(entries, checked, data, seed)
+    return joined if set(together) >= set(apart) else entries
 
 
 def shared_lots(folder: Folder, data: Data, patients: Sequence[str], groups: Sequence[set[int]]) -> dict[str, str]:

@@ -77,7 +77,9 @@ def main() -> None:
     reuse_freed_memory()
     network = _network_on(device, job, plan)
     cache = Cache(job.state)
-    cases = load_cases(job.folders, plan, threads, cache, is_external=plan.is_external(job.site))
+    cases = load_cases(
+        job.folders, plan, threads, cache, is_external=plan.is_external(job.site), min_cases=job.min_cases
+    )
     probe = None
     if plan.model.is_probe and cases.training and plan.rounds.count:
         probe = ProbeRounds(network, cases.training, plan, cache)

@@ -1,0 +1,81 @@
+"""With `data.fitSplit`, no patient is held out in a group that is too small for the site's `minCases`."""
+
+import json
+from collections import Counter
+
+import pytest
+from tests.unit.imaging.datasets.sites import nnunet
+from tests.unit.node.factories import SITE, make_plan
+
+from fedward.job_file import Job
+from fedward.splits import parts_of
+from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
+from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
+from fedward_protocol.plan import Data
+
+NAMES = [f"case{number:02}" for number in range(16)]
+
+
+def plan_with(**changes):
+    fields = {"dataset": "brats", "modalities": ("CT",), "test_fraction": 0.2, "fit_split": True}
+    return make_plan().model_copy(update={"data": Data(**fields | changes)})
+
+
+def splits_of_task(root, plan):
+    dataset = open_dataset(root, Selection.for_job(plan, min_cases=5))
+    return [each.split for each in dataset.check(scan_reader(["CT"], lambda _case, _scan: None)).cases]
+
+
+@pytest.mark.parametrize(
+    ("patients", "min_cases", "test_fraction", "expected"),
+    [
+        (6, 5, 0.2, (6, 0, 0)),
+        (12, 5, 0.2, (12, 0, 0)),
+        (13, 5, 0.2, (8, 0, 5)),
+        (22, 5, 0.2, (17, 0, 5)),
+        (23, 5, 0.2, (13, 5, 5)),
+        (40, 10, 0.2, (30, 0, 10)),
+        pytest.param(25, 10, 0.2, (15, 0, 10), id="exactly half"),
+        pytest.param(9, 5, 0.4, (9, 0, 0), id="too few would train"),
+        pytest.param(10, 5, 0.4, (5, 0, 5), id="just enough train"),
+        pytest.param(6, 0, 0.2, (4, 1, 1), id="no policy"),
+    ],
+)
+def test_an_undersized_group_grows_or_trains(patients, min_cases, test_fraction, expected):
+    assert split_sizes(patients, plan_with(test_fraction=test_fraction).data, min_cases) == SplitSizes(*expected)
+
+
+def test_a_task_and_a_program_add_the_same_patients_to_the_drawn_test(tmp_path):
+    root = nnunet(tmp_path, NAMES)
+    drawn = splits_of_task(root, plan_with(fit_split=None))
+    fitted = splits_of_task(root, plan_with())
+    job = Job(plan_with().model_dump(mode="json", by_alias=True), SITE, (root,), root, min_cases=5)
+
+    assert Counter(zip(drawn, fitted, strict=True)) == {
+        ("training", "training"): 8,
+        ("validation", "training"): 3,
+        ("training", "test"): 2,
+        ("test", "test"): 3,
+    }
+    assert parts_of(NAMES, NAMES, job) == fitted
+
+
+def test_a_declared_split_keeps_its_patients(tmp_path):
+    root = nnunet(tmp_path, NAMES)
+    (root / "split.json").write_text(json.dumps({"test": NAMES[:3], "validation": NAMES[3:5], "training": NAMES[5:]}))
+    assert splits_of_task(root, plan_with()) == ["test"] * 3 + ["validation"] * 2 + ["training"] * 11
+
+
+def test_a_fold_keeps_its_patients(tmp_path):
+    root = nnunet(tmp_path, NAMES)
+    fold = {"test_fraction": None, "fold": {"number": 2, "count": 5}}
+    assert splits_of_task(root, plan_with(**fold)) == splits_of_task(root, plan_with(**fold, fit_split=None))
+
+
+@pytest.mark.parametrize(("groups", "moves"), [("aabbbbbb", {"a": "test"}), ("aaaabbbb", {"t": "training"})])
+def test_near_duplicates_move_together_and_leave_enough_patients_to_train(groups, moves):
+    patients = [DrawnPatient(str(number), group, "training") for number, group in enumerate(groups)]
+    patients += [DrawnPatient(name, "t", "test") for name in "xyz"]
+    assert fit_split(patients, (), min_cases=5, seed=0) == moves
