@@ -62,8 +62,8 @@ class Request:
 
 
 def pending_jobs(namespace: str | None, run: Kubectl = kubectl) -> list[Request]:
-    """Return the SiteJobs that wait for an approval."""
-    found = listed(run, SITE_JOBS, *within(namespace))
+    """Return the SiteJobs that wait for an approval. The hub suspends those of a job that is paused or has ended."""
+    found = [each for each in read_site_jobs(namespace, run) if not each["spec"].get("suspend")]
     admitted = [conditions.find(conditions_of(each), "Admitted") or {} for each in found]
     return [
         _job_request(job)

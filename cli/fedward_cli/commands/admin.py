@@ -129,6 +129,7 @@ def approve(
     At the hub, "fedward approve site NAME" admits a site that was invited with --approval manual.
     """
     from fedward_cli.cluster import approvals, studies
+    from fedward_cli.cluster.waiting_jobs import describe_waiting_job
     from fedward_cli.deprecated.cluster_documents import of_request
 
     is_site = name == "site"
@@ -142,7 +143,7 @@ def approve(
         return
     if chosen is None:
         waiting = approvals.pending_sites() if is_site else approvals.pending_jobs(namespace)
-        text = "\n".join(map(str, waiting)) or "Nothing waits for an approval."
+        text = "\n".join(map(str if is_site else describe_waiting_job, waiting)) or "Nothing waits for an approval."
         if not is_site:
             text = "\n".join([text, *map(studies.describe, studies.approved_studies(namespace))])
         _print(output, text, {"waiting": [of_request(each) for each in waiting]})
@@ -180,6 +181,7 @@ def invite(
 ) -> None:
     """Invite a hospital; prints the values file for its chart, which contains a one-time token."""
     from fedward_cli.cluster.sites import grant_rights, invite
+    from fedward_cli.commands.terminal import print_secret
 
     if rights_only:
         if readmit or display_name or approval:
@@ -188,7 +190,7 @@ def invite(
         typer.echo(f"warning: {warning}" if warning else f"The rights of {site} are up to date.", err=True)
         return
     invitation = invite(site, namespace, expires, display_name, approval, end_membership=yes, readmit=readmit)
-    typer.echo(invitation.values(), nl=False)
+    print_secret(invitation.values())
     notes = [
         f"{site} is invited until {invitation.expires}. Send the file over a secure channel. The hospital installs:",
         f"  helm install fedward-site charts/fedward-site -n fedward --create-namespace -f {site}.yaml -f data.yaml",

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import io
+import os
 import re
 import shutil
+import stat
 import sys
 import textwrap
 from collections.abc import Iterator
@@ -27,6 +30,19 @@ def warn(text: str) -> None:
 def print_note(text: str) -> None:
     """Print a sentence that belongs to a command's result to standard output, in the form of `warn`."""
     typer.echo(_fitted(text, is_terminal=sys.stdout.isatty()))
+
+
+def print_secret(text: str) -> None:
+    """Print to standard output. If that is redirected to a file, first make the file private to its owner."""
+    try:
+        descriptor = sys.stdout.fileno()
+        if stat.S_ISREG(os.fstat(descriptor).st_mode) and sys.platform != "win32":
+            os.fchmod(descriptor, 0o600)
+    except io.UnsupportedOperation:
+        pass  # a program has replaced the standard output by a buffer
+    except OSError as error:
+        warn(f"warning: the file could not be made private ({error.strerror}); check who can read it")
+    typer.echo(text, nl=False)
 
 
 def _fitted(text: str, *, is_terminal: bool) -> str:
