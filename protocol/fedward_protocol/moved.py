@@ -308,6 +308,8 @@ RENAMED: dict[str, str] = {
     "fedward_operator.diagnosis.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.hub.backup.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.hub.decide.Status": "fedward_operator.manifests.Manifest",
+    "fedward_operator.hub.duration.lowered_effort": "fedward_operator.hub.effort.lowered_effort",
+    "fedward_operator.hub.duration.sites_with_gpu": "fedward_operator.hub.effort.sites_with_gpu",
     "fedward_operator.hub.observed.Status": "fedward_operator.manifests.Manifest",
     "fedward_operator.kube.client.Object": "fedward_operator.manifests.Manifest",
     "fedward_operator.kube.informer.Object": "fedward_operator.manifests.Manifest",

@@ -26,7 +26,8 @@ from fedward_operator.api.typed_dicts import FederatedJobStatusDict
 from fedward_operator.hub.cache import Heartbeat, HubCaches, own
 from fedward_operator.hub.cautions import cautions, lost_network
 from fedward_operator.hub.children import Owner, child_manifest
-from fedward_operator.hub.duration import estimate, lowered_effort, sites_with_gpu
+from fedward_operator.hub.duration import estimate
+from fedward_operator.hub.effort import lowered_effort, sites_with_gpu
 from fedward_operator.hub.losses import write_losses
 from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (

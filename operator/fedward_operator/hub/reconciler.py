@@ -25,7 +25,7 @@ from fedward_operator.hub.cache import HubCaches, HubSiteJobView, network_policy
 from fedward_operator.hub.certificates import HubAuthority
 from fedward_operator.hub.children import Owner, owner_labels
 from fedward_operator.hub.decide import START_OVER, decide
-from fedward_operator.hub.duration import sites_with_gpu
+from fedward_operator.hub.effort import sites_with_gpu
 from fedward_operator.hub.members import members_of, revoked_of
 from fedward_operator.hub.namespaces import ResearchNamespaces, forbidden
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage
