@@ -100,12 +100,14 @@ class Heartbeat:
         offer: the status that the site publishes about itself in an annotation of the Lease; empty if it is invalid.
         announced_ca: the fingerprint of the CA that the hub has written into the Lease for the site.
         statistics: the annotation with the site's dataset statistics; it is parsed only when a plan is made.
+        may_fall_back: whether the site may train on CPUs what asks for a GPU. Sites before 0.10 do not rule that out.
     """
 
     renewed_at: datetime
     offer: FederatedSiteStatus = field(default_factory=FederatedSiteStatus)
     announced_ca: str = ""
     statistics: str = ""
+    may_fall_back: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,7 +270,13 @@ def view_heartbeat(item: Manifest, now: datetime, *, is_first: bool = False) -> 
         offer = FederatedSiteStatus.model_validate_json(annotations.get(naming.OFFER, ""))
     except ValidationError:
         offer = FederatedSiteStatus()
-    return Heartbeat(now, offer, annotations.get(naming.AUTHORITY, ""), annotations.get(naming.STATISTICS, ""))
+    return Heartbeat(
+        now,
+        offer,
+        annotations.get(naming.AUTHORITY, ""),
+        annotations.get(naming.STATISTICS, ""),
+        may_fall_back=annotations.get(naming.CPU_FALLBACK) != "false",
+    )
 
 
 def view_site_job(item: SiteJobDict) -> HubSiteJobView:

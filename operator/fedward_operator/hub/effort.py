@@ -13,18 +13,29 @@ from fedward_protocol.text import listed
 def sites_with_gpu(
     spec: FederatedJobSpec, heartbeats: Mapping[str, Heartbeat | None], site_jobs: Mapping[str, HubSiteJobView]
 ) -> frozenset[str]:
-    """Return the sites whose trainers get a GPU. An existing SiteJob keeps the number that it has requested."""
+    """Return the sites that train the job on a GPU, if they train it at all."""
     most = spec.resources.gpu.most if spec.resources.gpu else 0
-    offering = (site for site, heartbeat in heartbeats.items() if heartbeat and heartbeat.offer.gpus)
-    return frozenset(site for site in offering if (site_jobs[site].gpus if site in site_jobs else most))
+    fewest = spec.resources.gpu.count if spec.resources.gpu else 0
+    sites = set()
+    for site, heartbeat in heartbeats.items():
+        if heartbeat is None:
+            continue
+        requested = most if heartbeat.offer.gpus else fewest
+        if site in site_jobs:
+            # An existing SiteJob keeps the number that it has requested.
+            requested = site_jobs[site].gpus or 0
+        # Without `cpuFallback`, a site refuses the job until it has a GPU.
+        falls_back = not heartbeat.offer.gpus and heartbeat.may_fall_back
+        if requested and not falls_back:
+            sites.add(site)
+    return frozenset(sites)
 
 
 def lowered_effort(spec: FederatedJobSpec, plan: Plan, with_gpu: Collection[str]) -> Iterator[str]:
     """Yield a warning if some sites without a GPU have given the effort `quick` to those that have one."""
     is_open = spec.model.auto is not None and spec.model.auto.effort is None
-    requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
     without = [site for site in plan.training_sites if site not in with_gpu]
-    if is_open and requests_gpu and plan.rounds.count and with_gpu and without:
+    if is_open and plan.rounds.count and with_gpu and without:
         yield (
             f"the effort is quick for all sites, because there is no GPU at {listed(without)}; for full, apply the job "
             "again with only sites that offer one"

@@ -189,9 +189,9 @@ class Planner:
             absent = [site for site, offer in offers.items() if offer is None and spec.model.auto]
             if absent and may_wait:
                 return _waiting_for_versions(absent, spec)
-            # A site without GPUs would train on its CPU, and every round would wait for it.
-            requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
-            has_gpu = requests_gpu and all(each and each.offer.gpus for each in heartbeats.values())
+            with_gpu = sites_with_gpu(spec, heartbeats, {})
+            # Every round would wait for a site that trains on CPUs.
+            has_gpu = bool(with_gpu) and with_gpu.issuperset(heartbeats)
             # A site that may never come must not limit the training of all others to the oldest release's methods.
             versions = [offer.version if offer else "" for site, offer in offers.items() if site not in absent]
             capabilities = capabilities_of(spec, versions)
@@ -214,7 +214,6 @@ class Planner:
             files["warnings.txt"] = warnings
         if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
             files["warnings.json"] = json.dumps(records)
-        with_gpu = sites_with_gpu(spec, heartbeats, {})
         if duration := estimate(spec, plan, statistics, with_gpu):
             files["duration.json"] = json.dumps(duration)
         doubts = cautions(given, plan, earlier, shared.statistics.values(), capabilities)

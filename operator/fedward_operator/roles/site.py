@@ -95,7 +95,7 @@ async def add_controllers(
         await manager.own_informers[kinds.SITE_POLICY.plural].synced.wait()  # heartbeats offer what the policy allows
         async with asyncio.TaskGroup() as group:
             group.create_task(hub_jobs.run())
-            group.create_task(membership.send_heartbeats(offer, statistics))
+            group.create_task(membership.send_heartbeats(offer, statistics, reconciler.policy))
 
     manager.watch(kinds.SITE_JOB, caches.site_jobs, namespace=namespace, kopf_watches=True)
     manager.watch(kinds.SITE_POLICY, caches.policies, namespace=namespace, kopf_watches=True)

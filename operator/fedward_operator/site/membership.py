@@ -388,17 +388,20 @@ class Membership:
             await asyncio.sleep(RETRY_S)
 
     async def send_heartbeats(
-        self, offer: Callable[[], FederatedSiteStatusDict], statistics: Callable[[], str] = str
+        self,
+        offer: Callable[[], FederatedSiteStatusDict],
+        statistics: Callable[[], str] = str,
+        policy: Callable[[], SitePolicySpec | None] = lambda: None,
     ) -> None:
         """Send heartbeats for ever, by renewing the site's Lease at the hub.
 
         Each carries the site's version, GPUs and datasets from `offer`, and the datasets' statistics from
-        `statistics`.
+        `statistics`. Of the `policy`, it carries only `cpuFallback`.
         """
         while True:
             try:
                 async with asyncio.timeout(HEARTBEAT_S):  # a connection may break without an error
-                    lease = await self.hub.apply(kinds.LEASE, self._lease(offer(), statistics()))
+                    lease = await self.hub.apply(kinds.LEASE, self._lease(offer(), statistics(), policy()))
                 self._announced = (lease["metadata"].get("annotations") or {}).get(naming.AUTHORITY, "")
                 if self._is_outdated():
                     self._renew_now.set()  # the hub has a new CA
@@ -412,7 +415,7 @@ class Membership:
                 continue
             await asyncio.sleep(HEARTBEAT_S)
 
-    def _lease(self, offer: FederatedSiteStatusDict, statistics: str) -> Manifest:
+    def _lease(self, offer: FederatedSiteStatusDict, statistics: str, policy: SitePolicySpec | None) -> Manifest:
         expires = {"certificateExpires": show_time(self.certificate_expires)} if self.certificate_expires else {}
         metadata = {
             "namespace": self._namespace,
@@ -421,6 +424,7 @@ class Membership:
             "annotations": {
                 naming.OFFER: json.dumps({**offer, **expires}, separators=(",", ":")),
                 naming.STATISTICS: statistics,
+                naming.CPU_FALLBACK: json.dumps(policy is not None and policy.cpu_fallback),
                 naming.TRUSTED: self._trusted,
             },
         }

@@ -147,9 +147,11 @@ async def test_a_suspended_job_keeps_its_aggregator_until_its_volume_records_how
         assert again_s or hub.api.may_patch_claims
 
 
-def join(hub, site, published=None, gpus=0, version=""):
+def join(hub, site, published=None, gpus=0, version="", cpu_fallback=None):
     """Add a site whose last heartbeat is long ago, so that jobs are planned and then wait."""
     annotations = {"fedward.io/offer": json.dumps({"gpus": gpus, "version": version})}
+    if cpu_fallback is not None:
+        annotations["fedward.io/cpu-fallback"] = json.dumps(cpu_fallback)
     if published is not None:
         annotations["fedward.io/statistics"] = json.dumps(published)
     metadata = {"namespace": f"fedward-site-{site}", "name": "fedward-site", "annotations": annotations}
@@ -357,3 +359,26 @@ async def test_a_job_with_only_external_sites_needs_no_statistics_and_counts_the
     assert plan.rounds.quorum == len(SITES)
     assert find(hub.api.status["conditions"], "SettingsChecked") is None
     assert f"0 of {len(SITES)} sites are connected" in str(hub.api.status["conditions"])
+
+
+@pytest.mark.parametrize(
+    ("gpu", "east", "effort"),
+    [
+        ({"count": 1}, {"cpu_fallback": False}, "full"),
+        ({"count": 1}, {"cpu_fallback": True}, "quick"),
+        ({"count": 1}, {"cpu_fallback": None}, "quick"),
+        ({"count": 0, "upTo": 1}, {"cpu_fallback": True, "gpus": 1}, "full"),
+        ({"count": 0, "upTo": 1}, {"cpu_fallback": False}, "quick"),
+    ],
+)
+async def test_only_a_hospital_that_trains_on_cpus_lowers_the_effort(gpu, east, effort):
+    async def planned(**auto):
+        hub = Hub()
+        for site in SITES:
+            join(hub, site, sharing(statistics()), **(east if site == "east" else {"gpus": 1}))
+        await settle(hub, spec(model={"auto": auto}, rounds={}, resources={"gpu": gpu}))
+        return hub.api.status
+
+    status = await planned()
+    assert status["planDigest"] == (await planned(effort=effort))["planDigest"]
+    assert ("no GPU at east" in str(status["conditions"])) == (effort == "quick")
