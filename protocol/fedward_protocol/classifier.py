@@ -164,6 +164,12 @@ def predicted_class(probabilities: Iterable[float], threshold: float | None) -> 
     return values.index(max(values)) if threshold is None else int(values[1] >= threshold)
 
 
+def explained_class(probabilities: Iterable[float], predicted: int) -> int:
+    """Return the index of the class whose heat map is shown with a prediction. It is usually the predicted class."""
+    # Just below a high threshold, the positive class is the probable one, and the other has only the background.
+    return max(predicted, predicted_class(probabilities, None))
+
+
 def given_thresholds(data: Data) -> dict[str, float]:
     """Return the decision thresholds that a job sets in `data.targets`, by the name that scores use for the class."""
     targets = data.targets or ()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext
@@ -15,7 +16,7 @@ from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.jobs.machine import cores, gpu_variables, takes_turns
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked, tested_model_variable
-from fedward_cli.records import EXAMPLES
+from fedward_cli.records import EXAMPLES, read_result
 from fedward_cli.tasks import commands_of
 from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.plan import Plan
@@ -58,7 +59,9 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
     outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in plan.quorum_sites[:_MAX_EXAMPLE_SITES]}
     missing = {site: out for site, out in outs.items() if not out.exists()}
     threads = max(1, cores() // max(1, len(missing)))
-    common = ("examples", "--plan", str(folder.plan), "--model", str(folder.model))
+    common = ["examples", "--plan", str(folder.plan), "--model", str(folder.model)]
+    if rule := read_result(folder.out).decision_rule:
+        common += ["--thresholds", json.dumps(rule.thresholds())]
     await asyncio.gather(
         *(
             train(f"examples-{site}", threads, *common, "--data", str(sites[site]), "--out", str(out))

@@ -58,8 +58,7 @@ class HeatMapsPage(RankedPage):
     def _draw(self, name: str, scan: Scan | Images, prediction: Prediction, target: int) -> _Card:
         position = classifier.classes_of(self._data)[target].index(prediction.classes[target])
         probabilities = prediction.probabilities[target]
-        # Just below a high threshold, the positive class is the probable one, and the other has only the background.
-        explained = max(position, classifier.predicted_class(probabilities, None))
+        explained = classifier.explained_class(probabilities, position)
         found = self._predictor.explain(scan, target, explained)
         picture = outlines.draw(found.pixels, [], (1, 1), is_2d=True)
         return _Card(

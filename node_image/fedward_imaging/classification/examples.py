@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,16 @@ from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.samples import evenly
 from fedward_imaging.training.device import prepare_device
-from fedward_protocol.classifier import has_volumes, logit_counts, show_class, show_probability
+from fedward_protocol.classifier import (
+    explained_class,
+    given_thresholds,
+    has_volumes,
+    logit_counts,
+    predicted_class,
+    show_class,
+    show_probability,
+    thresholds_by_target,
+)
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
 
@@ -39,6 +48,15 @@ class _Answer:
     target: int
     given: int
     probabilities: Floats
+    threshold: float | None
+
+    @property
+    def predicted(self) -> int:
+        return predicted_class(self.probabilities, self.threshold)
+
+    @property
+    def is_correct(self) -> bool:
+        return self.predicted == self.given
 
     @property
     def agreement(self) -> float:
@@ -49,12 +67,16 @@ class _Answer:
         return len(self.probabilities) == 2 and self.given == 0
 
 
-def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 3) -> None:
-    """Write heat maps of `count` held-out cases: those whose class the model finds least likely, and its surest one.
+def write_examples(
+    plan: Plan, model: Path, data: Path, out: Path, count: int = 3, thresholds: Mapping[str, float] | None = None
+) -> None:
+    """Write heat maps of `count` held-out cases: the model's worst errors, and its most confident case.
+
+    `thresholds` are the final model's decision thresholds, by the key of a class.
 
     The .npz file has `labels`, "case 1" and so on, because a case's own name may be a patient's; and for case i:
 
-    pixels_i, heat_i, caption_i: the attributes of the `HeatMap` of the most probable class.
+    pixels_i, heat_i, caption_i: the attributes of the `HeatMap` of the class that `explained_class` chooses.
     explained_i: the name of that class.
     note_i: a sentence with the given class and the model's probabilities.
 
@@ -66,28 +88,31 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     split = examples_of_job(dataset.check(case_reader(dataset.channels, threads)))
     classifier = load_classifier(plan, model).to(device)
     counts = logit_counts(plan.data)
+    by_target = thresholds_by_target(plan.data, {**(thresholds or {}), **given_thresholds(plan.data)})
 
     held_out = split.test if plan.only_tests else split.validation
     answers = []
     for example in evenly(held_out, _MOST_VOLUMES if has_volumes(plan.training) else _MOST_PICTURES):
         pictures = pictures_of_scan(read_case(dataset.folder, example.kept, dataset.channels), plan)
         logarithms = log_probabilities(classifier.logits(classifier.inputs(pictures))[None], counts)
-        known = ((target, given) for target, given in enumerate(example.classes) if given is not None)
-        answers += [_Answer(example.kept, target, given, np.exp(logarithms[target][0])) for target, given in known]
+        for target, given in enumerate(example.classes):
+            if given is not None:
+                probabilities = np.exp(logarithms[target][0])
+                answers.append(_Answer(example.kept, target, given, probabilities, by_target.get(target)))
 
     chosen = _chosen(answers, count)
     arrays: dict[str, NDArray[Any]] = {"labels": np.array([f"case {number + 1}" for number in range(len(chosen))])}
     for index, answer in enumerate(chosen):
         scan = read_case(dataset.folder, answer.case, dataset.channels)
-        likeliest = int(answer.probabilities.argmax())
-        direction = class_direction(counts, answer.target, likeliest)
+        explained = explained_class(answer.probabilities, answer.predicted)
+        direction = class_direction(counts, answer.target, explained)
         found = heat_map(scan, classifier.evidence(pictures_of_scan(scan, plan), direction), plan)
         arrays |= {
             f"pixels_{index}": found.pixels,
             f"heat_{index}": found.heat,
             f"caption_{index}": np.array(found.caption),
-            f"explained_{index}": np.array(show_class(plan.data, answer.target, likeliest)),
-            f"note_{index}": np.array(_note(answer, likeliest, plan)),
+            f"explained_{index}": np.array(show_class(plan.data, answer.target, explained)),
+            f"note_{index}": np.array(_note(answer, plan)),
         }
     with replacing(out) as file:
         np.savez_compressed(file, **arrays)  # type: ignore[arg-type]
@@ -100,7 +125,7 @@ def _chosen(answers: Sequence[_Answer], count: int) -> list[_Answer]:
     """
     surest = max(answers, key=lambda each: (not each.is_negative, each.agreement), default=None)
     worst: dict[str, _Answer] = {}
-    for answer in sorted(answers, key=lambda each: each.agreement):
+    for answer in sorted(answers, key=lambda each: (each.is_correct, each.agreement)):
         worst.setdefault(answer.case.name, answer)
     chosen = list(worst.values())[: max(1, count - 1)]
     if surest and len(chosen) < count and all(each.case is not surest.case for each in chosen):
@@ -108,10 +133,19 @@ def _chosen(answers: Sequence[_Answer], count: int) -> list[_Answer]:
     return chosen
 
 
-def _note(answer: _Answer, likeliest: int, plan: Plan) -> str:
-    label = f"The label is {show_class(plan.data, answer.target, answer.given)}"
-    own = show_probability(answer.agreement)
-    if likeliest == answer.given:
-        return f"{label}, and the model gives it {own}."
-    other = f"{show_class(plan.data, answer.target, likeliest)} {show_probability(answer.probabilities[likeliest])}"
-    return f"{label}, but the model gives it {own}, and {other}."
+def _note(answer: _Answer, plan: Plan) -> str:
+    def name(position: int) -> str:
+        return show_class(plan.data, answer.target, position)
+
+    def probability(position: int) -> str:
+        return show_probability(answer.probabilities[position])
+
+    conjunction = "and" if answer.is_correct else "but"
+    decision = f"The ground truth is {name(answer.given)}, {conjunction} the model predicts {name(answer.predicted)}"
+    if answer.threshold is not None:
+        return (
+            f"{decision}. It gives {name(1)} {probability(1)}; the threshold is {show_probability(answer.threshold)}."
+        )
+    if answer.is_correct:
+        return f"{decision} ({probability(answer.predicted)})."
+    return f"{decision} ({probability(answer.predicted)} against {probability(answer.given)})."

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import json
 import logging
 import os
 import signal
@@ -91,8 +92,9 @@ def _run(chosen: argparse.Namespace) -> int:
             compare_with_baselines(plan, chosen.model, dict(chosen.data), chosen.out)
             return 0
         case "examples":
+            decision_rule = {"thresholds": chosen.thresholds} if chosen.thresholds else {}
             import_module(plan.model.program_module).write_examples(
-                plan, chosen.model, chosen.data, chosen.out, chosen.count
+                plan, chosen.model, chosen.data, chosen.out, chosen.count, **decision_rule
             )
             return 0
         case _:
@@ -170,6 +172,7 @@ def _parser() -> argparse.ArgumentParser:
     show.add_argument("--data", type=Path, required=True, help="the dataset's folder, read only")
     show.add_argument("--count", type=int, default=3, help="how many cases")
     show.add_argument("--out", type=Path, required=True, help="the .npz file to write")
+    show.add_argument("--thresholds", type=json.loads, help="a classifier's decision thresholds by class, as JSON")
 
     look = commands.add_parser("inspect", help="count a dataset's cases and what is wrong with them; needs no plan")
     look.add_argument("--data", type=Path, required=True, help="the dataset's folder, read only")

@@ -86,7 +86,9 @@ class Deliveries:
             # The gateway's own, because an aggregator of an earlier release ends in the middle of the transfer.
             await context.write(pb.HubMessage(heartbeat=pb.Heartbeat()))
             await asyncio.wait({receiving}, timeout=_HEARTBEAT_S)
-        await context.write(pb.HubMessage(finish=pb.Finish(model=finish.model, kept_files=receiving.result())))
+        forwarded = pb.HubMessage(finish=finish)
+        forwarded.finish.kept_files[:] = receiving.result()
+        await context.write(forwarded)
 
     async def _receive(self, token: JobToken, plan: Plan, finish: pb.Finish) -> list[str]:
         """Download and store a completed job's model; return the names of the files that the trainer may store with it.

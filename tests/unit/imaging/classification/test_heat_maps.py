@@ -145,3 +145,18 @@ def test_the_examples_begin_with_a_wrong_label_and_end_with_the_surest_positive_
     assert (last.explained, "is malignant, and" in last.note) == ("malignant", True)
     with np.load(tmp_path / "examples/north.npz") as arrays:
         assert not any(re.search(r"[np]2\d\d", str(each)) for each in arrays.values() if each.dtype.kind == "U")
+
+
+def test_the_examples_are_judged_at_the_models_threshold(trained, tmp_path):
+    from fedward_imaging.classification.examples import write_examples
+
+    plan, weights, *_ = trained
+    plan = plan.model_copy(update={"data": plan.data.model_copy(update={"validation_fraction": 0.5})})
+    write_marked(tmp_path / "data", range(200, 208))
+    (tmp_path / "examples").mkdir()
+
+    write_examples(plan, weights, tmp_path / "data", tmp_path / "examples/north.npz", 1, {"malignant": 0.0})
+
+    (false_positive,) = read_examples(tmp_path)
+    assert false_positive.explained == "malignant"
+    assert "is benign, but" in false_positive.note
