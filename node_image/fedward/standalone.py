@@ -69,7 +69,7 @@ class Standalone:
             "model": str(self._model),
             "output": str(self._output) if trains else "",
             "trains": trains,
-            "evaluates": not trains or (round_number - 1) % plan.evaluation.every == 0,
+            "evaluates": not trains or plan.validates(round_number - 1),
             "epochs": plan.training.local_epochs if trains and not steps else 0,
             "steps": steps if trains else 0,
             "learning_rate": plan.training.optimizer.rate(max(1, round_number), plan.rounds.count),

@@ -146,7 +146,7 @@ def result_of(
             ancestors=plan.ancestors,
             may_lack_channels=bool(plan.training.channel_dropout),
             has_local_tensors=bool(plan.model.local),
-            is_validated_once=plan.evaluation.every >= plan.rounds.count > 0 and not plan.model.initial,
+            is_validated_once=_is_validated_once(plan),
             sample_fraction=plan.evaluation.sample_fraction if plan.compares_on_samples else None,
         ),
         **task_field,
@@ -374,3 +374,10 @@ def write_ended_job(
         result = with_delivered_file(result, folder, plan)
     write_result(folder.out, result.model_copy(update={"fetched": True}))
     return write_report(folder.out)
+
+
+def _is_validated_once(plan: Plan) -> bool:
+    """Return whether only one trained model is validated, so that the validation cannot have chosen it."""
+    if plan.model.initial or not plan.rounds.count:
+        return False
+    return not any(plan.validates(number) for number in range(1, plan.rounds.count))

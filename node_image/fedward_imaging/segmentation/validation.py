@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import takewhile
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
 import torch
@@ -36,6 +36,9 @@ from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.clinical import clinical_names
 from fedward_protocol.scores.region_metrics import DOUBTS, EXCESS, metric_names
+
+KnownCases: TypeAlias = "dict[int, _Measured | None]"
+"""What one model's validation has measured, by the `id` of each case. The cases must outlive it."""
 
 _TEST_TOLERANCE_MM = 1.0
 
@@ -74,12 +77,14 @@ def score_cases(
     ballot: Ballot | None = None,
     tally: ConfidenceTally | None = None,
     threads: int | None = None,
+    known: KnownCases | None = None,
 ) -> fedward.Scores:
     """Segment each case, and return its metrics. `names` has each case's name and patient.
 
     Each case is also added to `ballot`, the site's vote on post-processing, and to `tally`, which calibrates the
     confidence limits. `threads` compute the metrics while the network predicts the next case; by default they are used
     only with a GPU. The results do not depend on their number. A test adds surface Dice and the clinical scores.
+    `known` has the cases that this very model has scored before, which are not predicted again, and gets the others.
     """
     evaluation = plan.evaluation
     if is_test and evaluation.surface_tolerance is None:
@@ -87,12 +92,15 @@ def score_cases(
         plan = plan.model_copy(update={"evaluation": evaluation})
     if threads is None:
         threads = worker_count(next(network.parameters()).device)
+    known = {} if known is None else known
+    predict = partial(_predict_case, network, plan=plan, votes=ballot is not None, is_test=is_test)
     wanted = takewhile(lambda _: not task.stopped, zip(cases, names, strict=True))
-    work = (_predict_case(network, item(), plan, votes=ballot is not None, is_test=is_test) for item, _ in wanted)
+    work = (_recalled(known, item) or predict(item()) for item, _ in wanted)
     rows = []
     drawn: dict[str, list[bool | None]] = {region: [] for region in region_names(plan.data)}
     for number, measured in enumerate(overlapped(work, threads)):
         _, patient = names[number]
+        known[id(cases[number])] = measured
         if ballot:
             ballot.patient = patient
         if tally:
@@ -170,6 +178,12 @@ class _Measured:
         if ballot:
             ballot.merge(self.ballot)
         return self.scores | (tally.add(self.confidences, self.scores) if tally else {})
+
+
+def _recalled(known: KnownCases, item: Item) -> Work[_Measured | None] | None:
+    if id(item) not in known:
+        return None
+    return partial(known.get, id(item)), 0
 
 
 def _predict_case(

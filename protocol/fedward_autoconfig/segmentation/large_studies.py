@@ -83,6 +83,8 @@ class LargeStudy:
         has_sample = (draft.get("evaluation.sampleFraction") or 1) < 1
         if has_sample or not draft.is_quick:
             compared = max(_FEWEST_COMPARED, int(affordable / validated))
+            if draft.get("evaluation.early"):
+                compared -= 1
             reason = f"as often as scoring stays a small part of the work, and about {_FEWEST_COMPARED} times or more"
             every = draft.choose("evaluation.every", max(1, math.ceil(rounds / compared)), reason)
             compared = math.ceil(rounds / every)

@@ -25,6 +25,7 @@ from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.methods import ROBUST_RULES
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE, MOMENTUM_ROUNDS, choose_momentum
 from fedward_autoconfig.training.private_sums import choose_secure_sum
+from fedward_autoconfig.training.samples import choose_early_validation
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.networks.row import Tuning
@@ -176,6 +177,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds // _FEWEST_EVALUATIONS))
     reason = f"as often as evaluation stays a small part of the work, and at least {_FEWEST_EVALUATIONS} times"
     choose_score_noise(draft, SEGMENTATION, max(samples))
+    choose_early_validation(draft)
     study.choose_scoring(rounds, training_work)
     draft.choose("evaluation.every", every, reason)
 

@@ -131,6 +131,7 @@ class Capability(Enum):
     )
 
     FIT_SPLIT = Requirement((0, 10), Provider.BOTH, "a split that is fitted to minCases", "data.fitSplit")
+    EARLY_VALIDATION = Requirement((0, 10), Provider.BOTH, "an early validation", "evaluation.early")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""

@@ -11,6 +11,16 @@ from fedward_protocol.datasets.validation_sample import USUAL_FRACTIONS, sample_
 from fedward_protocol.plan.evaluation import FEWEST_CHECKED_CASES
 
 
+def choose_early_validation(draft: Draft) -> None:
+    """Let a long training validate its first model, because the next validation may be hours away."""
+    if not draft.is_quick and _compares_exact_scores(draft) and draft.can_use(Capability.EARLY_VALIDATION):
+        draft.choose("evaluation.early", True, "a first score shows early whether the model learns")
+
+
+def _compares_exact_scores(draft: Draft) -> bool:
+    return not draft.is_private and draft.get("evaluation.noise") is None and not draft.only_evaluates
+
+
 @dataclass(frozen=True, slots=True)
 class Samples:
     """Counts the cases that samples of various sizes cover at all sites together, and chooses the sizes."""
@@ -21,9 +31,7 @@ class Samples:
     @property
     def can_validate(self) -> bool:
         """Whether the job may compare its models on a sample. A private job validates only once anyway."""
-        draft = self.draft
-        is_exact = not draft.is_private and draft.get("evaluation.noise") is None
-        return is_exact and not draft.only_evaluates and draft.can_use(Capability.VALIDATION_SAMPLE)
+        return _compares_exact_scores(self.draft) and self.draft.can_use(Capability.VALIDATION_SAMPLE)
 
     def validated(self, fraction: float) -> float:
         """Estimate the cases of one validation with this `evaluation.sampleFraction`."""

@@ -134,9 +134,13 @@ class Plan(Frozen):
         """Return whether the sites evaluate the model of a round on their validation cases.
 
         An untrained model of round 0 is skipped if that saves ε, or if time is so short that the sites take samples.
+        With `evaluation.early`, the model of round 1 takes its place.
         """
+        is_early = self.evaluation.early and self.rounds.count > 0
+        if model_round == 1 and is_early:
+            return True
         is_costly = self.evaluation.noise is not None or self.compares_on_samples
-        if model_round == 0 and is_costly and self.model.initial is None:
+        if model_round == 0 and (is_costly or is_early) and self.model.initial is None:
             return False
         return model_round % self.evaluation.every == 0 or model_round == self.rounds.count
 
@@ -144,6 +148,8 @@ class Plan(Frozen):
     def validations(self) -> int:
         """The number of models that a site validates."""
         planned = len(range(0, self.rounds.count, self.evaluation.every)) + 1
+        if self.evaluation.early and min(self.evaluation.every, self.rounds.count) > 1:
+            planned += 1
         return planned if self.validates(0) else planned - 1
 
     @property

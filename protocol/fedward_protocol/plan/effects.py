@@ -193,6 +193,7 @@ EFFECTS: Mapping[str, Effect] = {
     "evaluation.every": Effect(Disclosure.NONE, repeats=Disclosure.IF_LOWER),
     "evaluation.metric": _TRAINING,
     "evaluation.direction": _TRAINING,
+    "evaluation.early": _TRAINING,
     "evaluation.surfaceTolerance": _TRAINING,
     "evaluation.sampleFraction": _TRAINING,
     "evaluation.labelCheckCases": _TRAINING,

@@ -175,6 +175,13 @@ class Evaluation(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    early: (
+        Annotated[
+            bool,
+            Field(description="The sites validate the model of the first round too, and no untrained model"),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
     @property
     def has_sample(self) -> bool:

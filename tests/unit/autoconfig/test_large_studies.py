@@ -93,3 +93,18 @@ def test_noisy_scores_are_never_those_of_a_sample():
 def test_only_a_fine_tuning_on_many_pictures_takes_samples(network, cases, expected):
     plan = classification.plan_for(classification.hospital(cases=cases), model={"network": {"name": network}})
     assert (plan.evaluation.sample_fraction, plan.evaluation.label_check_cases) == expected
+
+
+@pytest.mark.parametrize(
+    ("rounds", "every", "validated"), [(10, 4, [1, 4, 8, 10]), (3, 1, [1, 2, 3]), (1, 5, [1]), (0, 1, [0])]
+)
+def test_a_long_training_validates_its_first_model_in_place_of_the_untrained_one(rounds, every, validated):
+    plan = plan_for(site(), rounds={"count": rounds}, evaluation={"every": every})
+    assert [number for number in range(rounds + 1) if plan.validates(number)] == validated
+    assert plan.validations == len(validated)
+
+
+def test_no_early_validation_is_asked_of_an_older_site_or_spends_a_privacy_budget():
+    older = configure(named(BRAINS), job_spec(BRAINS), effort="full", capabilities=Capabilities.of_sites(["0.9.0"]))
+    assert "early" not in older.spec["evaluation"]
+    assert plan_for(*BRAINS, evaluation={"noise": {"epsilon": 1}}).evaluation.early is None

@@ -1134,6 +1134,9 @@ spec:
                       more; if left out, on an early sample and later on all cases'
                     minimum: 8
                     maximum: 100000000
+                  early:
+                    type: boolean
+                    description: The sites validate the model of the first round too, and no untrained model
                 default: {}
               transport:
                 type: object
@@ -1888,15 +1891,17 @@ spec:
             == oldSelf.spec.evaluation.subgroups)) && (has(self.spec.evaluation.sampleFraction) == has(oldSelf.spec.evaluation.sampleFraction)
             && (!has(self.spec.evaluation.sampleFraction) || self.spec.evaluation.sampleFraction == oldSelf.spec.evaluation.sampleFraction))
             && (has(self.spec.evaluation.labelCheckCases) == has(oldSelf.spec.evaluation.labelCheckCases) && (!has(self.spec.evaluation.labelCheckCases)
-            || self.spec.evaluation.labelCheckCases == oldSelf.spec.evaluation.labelCheckCases)))) && (has(self.spec.transport)
-            == has(oldSelf.spec.transport) && (!has(self.spec.transport) || (has(self.spec.transport.encoding) == has(oldSelf.spec.transport.encoding)
-            ? !has(self.spec.transport.encoding) || self.spec.transport.encoding == oldSelf.spec.transport.encoding : (has(self.spec.transport.encoding)
-            ? self.spec.transport.encoding == "fp32" : oldSelf.spec.transport.encoding == "fp32")) && (has(self.spec.transport.compression)
-            == has(oldSelf.spec.transport.compression) && (!has(self.spec.transport.compression) || self.spec.transport.compression
-            == oldSelf.spec.transport.compression)))) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking)
-            || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) &&
-            (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
-            || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
+            || self.spec.evaluation.labelCheckCases == oldSelf.spec.evaluation.labelCheckCases)) && (has(self.spec.evaluation.early)
+            == has(oldSelf.spec.evaluation.early) && (!has(self.spec.evaluation.early) || self.spec.evaluation.early == oldSelf.spec.evaluation.early))))
+            && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport) || (has(self.spec.transport.encoding)
+            == has(oldSelf.spec.transport.encoding) ? !has(self.spec.transport.encoding) || self.spec.transport.encoding ==
+            oldSelf.spec.transport.encoding : (has(self.spec.transport.encoding) ? self.spec.transport.encoding == "fp32"
+            : oldSelf.spec.transport.encoding == "fp32")) && (has(self.spec.transport.compression) == has(oldSelf.spec.transport.compression)
+            && (!has(self.spec.transport.compression) || self.spec.transport.compression == oldSelf.spec.transport.compression))))
+            && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking) || self.spec.tracking ==
+            oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) && (!has(self.spec.resources)
+            || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu) || true
+            && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
             || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)) && (has(self.spec.resources.gpu.upTo) ==
             has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo) || self.spec.resources.gpu.upTo ==
             oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu)

@@ -39,6 +39,7 @@ from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_node.trainer.programs.validation import ValidationCases
 from fedward_protocol import classifier
+from fedward_protocol.label_check.schedule import early_sample
 from fedward_protocol.linear_head import with_rounded_statistics
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.plan.applicability import misplaced_fields
@@ -46,9 +47,6 @@ from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
-
-_SAMPLE = 300
-"""The number of cases in the early check of labels."""
 
 
 def main() -> None:
@@ -108,7 +106,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
     compare = partial(
         check_classes, lambda each: head.logits_of(each.kept[None], tensors)[0], plan, min_cases=job.min_cases
     )
-    labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
+    labels = LabelCheck(job, plan, cases.listed, compare, early_sample(plan))
     validation = ValidationCases(cases.listed, plan, job.min_cases, _known_classes)
     for task in _connect(tensors, cases, samples, plan):
         task.load(tensors)
@@ -185,7 +183,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
     counted = _counted_for_training(cases)
     trained = cases.training or counted
     compare = partial(check_classes, lambda each: network_logits(network, each.kept()), plan, min_cases=job.min_cases)
-    labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
+    labels = LabelCheck(job, plan, cases.listed, compare, early_sample(plan))
     validation = ValidationCases(cases.listed, plan, job.min_cases, _known_classes)
     for task in _connect(network, cases, len(counted), plan):
         task.load(network)

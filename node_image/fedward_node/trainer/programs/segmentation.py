@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import math
-from functools import partial
+from collections.abc import Callable
+from functools import lru_cache, partial
 from typing import Any
 
 import torch
@@ -25,6 +26,7 @@ from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_node.trainer.programs.validation import ValidationCases
+from fedward_protocol.label_check.schedule import early_sample
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
@@ -40,7 +42,14 @@ with without_optional_packages():
     from fedward_imaging.segmentation.specification import check_settings
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train, try_step
     from fedward_imaging.segmentation.transforms import Examples
-    from fedward_imaging.segmentation.validation import compare, evaluate, new_tally, score_cases, within_max_metrics
+    from fedward_imaging.segmentation.validation import (
+        KnownCases,
+        compare,
+        evaluate,
+        new_tally,
+        score_cases,
+        within_max_metrics,
+    )
     from fedward_imaging.training.cache import Cache
     from fedward_imaging.training.checkpoint import Checkpoint
     from fedward_imaging.training.layers import repair_variances
@@ -64,9 +73,8 @@ __all__ = [
     "write_examples",
 ]
 
-_SAMPLE_OF_PICTURES = 100
-_SAMPLE_OF_VOLUMES = 12
-"""The number of volumes in the early check of labels."""
+_REMEMBERED_MODELS = 3
+"""The scores of so many recent models are kept, so that the final validation need not predict the sample again."""
 
 
 def main() -> None:
@@ -91,8 +99,7 @@ def main() -> None:
     federation.test_cases = len(cases.test)
     federation.set_aside_cases = set_aside
     federation.traits = traits_of(cases.listed, plan.data) + unit_traits(cases, plan)
-    sample = _SAMPLE_OF_PICTURES if len(plan.training.patch) == 2 else _SAMPLE_OF_VOLUMES
-    labels = LabelCheck(job, plan, cases.listed, partial(check_masks, network, plan), sample)
+    labels = LabelCheck(job, plan, cases.listed, partial(check_masks, network, plan), early_sample(plan))
     has_dp_sgd = plan.training.differential_privacy and not plan.model.is_probe
     private = DpSgd(plan, len(cases.training)) if has_dp_sgd and cases.training else None
     precision = Precision.of(network, plan.training)
@@ -100,6 +107,7 @@ def main() -> None:
     # Otherwise the gateway would release pure noise as the scores of nobody.
     validates = bool(plan.data.validation_fraction or cases.validation)
     validation = ValidationCases(cases.listed, plan, job.min_cases, drawn_regions)
+    known: Callable[[str], KnownCases] = lru_cache(_REMEMBERED_MODELS)(lambda _digest: {})
     for task in in_turns(federation, partial(vacate_gpu, network)):
         task.load(network)
         repair_variances(network)
@@ -110,13 +118,14 @@ def main() -> None:
             scores = with_ablations(scores, network, cases.test, plan, task, job.min_cases)
             task.submit_test(within_max_metrics(groups.add_to(scores), plan))
             continue
-        checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
+        digest = _digest(network)
+        checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {digest}")
         metrics = _saved_metrics(checkpoint) if task.trains else None
         if task.evaluates and validates and metrics is None:
             scored = validation.cases(task)
             names = validation.names(task)
             ballot = Ballot(plan, len({patient for _, patient in names}), job.min_cases)
-            metrics = score_cases(network, scored, names, plan, task, ballot=ballot, tally=tally)
+            metrics = score_cases(network, scored, names, plan, task, ballot=ballot, tally=tally, known=known(digest))
             if not task.scores_sample:
                 metrics = with_ablations(metrics, network, scored, plan, task, job.min_cases)
             if task.trains and not task.stopped:

@@ -79,6 +79,28 @@ class TestBesideTheDevice:
         assert score(3)[-1] != [0]
         assert score(3, min_cases=4)[-1] == [0], "four cases are only three patients"
 
+    def test_the_final_validation_predicts_only_the_cases_outside_the_sample(self, device, tmp_path):
+        from fedward_imaging.segmentation.validation import score_cases
+
+        plan = a_plan(amp=False)
+        cases = cases_in(tmp_path, plan)
+        background = float(cases[0]()["image"].median())
+        network = constant_network(-background, -background - 0.5).to(device)
+        network.weight.data.fill_(1)
+        passes = []
+        network.register_forward_hook(lambda *_: passes.append(1))
+        task = SimpleNamespace(stopped=False, progress=lambda *_, **__: None)
+        names = [(name, name) for name in "abcd"]
+        expected = score_cases(network, cases, names, plan, task)
+        of_one_validation = len(passes)
+
+        known = {}
+        score_cases(network, cases[1::2], names[1::2], plan, task, known=known)
+        scores = score_cases(network, cases, names, plan, task, known=known)
+
+        assert scores.single.to_json() == expected.single.to_json()
+        assert len(passes) == 2 * of_one_validation > 0
+
     def test_a_checkpoint_has_the_state_of_its_moment_and_a_tied_tensor_once(self, device, tmp_path):
         import torch
 
