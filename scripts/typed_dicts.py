@@ -8,6 +8,7 @@ NESTED = {
     *("AggregatorAddress", "Gpu", "JobReference", "Resources", "RoundsSpec"),
     *("Approval", "ChoiceInStatus", "Condition", "DataWarningInStatus", "DurationInStatus", "InspectedDataset"),
     *("LabelCheckInStatus", "ModelInStatus", "RepeatedRound", "Requeued", "SiteInJob", "StudyApproval"),
+    "SiteOutlook",
 }
 """The models within a spec or status that the operator reads without parsing them. Others stay plain dictionaries."""
 

@@ -18,6 +18,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig.inputs.combined_statistics import combine_statistics
+from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.tasks import rules_of
@@ -48,6 +49,7 @@ def configure(
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
     kept: Collection[str] = (),
+    site_sizes: Collection[SiteSize] = (),
 ) -> Configuration:
     """Complete a job of a built-in task.
 
@@ -63,6 +65,7 @@ def configure(
         has_pretrained: Whether pretrained weights are available for the first model.
         starts_from_resnet: Whether the weights of `model.initial` are known to be those of a ResNetUNet.
         kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
+        site_sizes: The size and the `minCases` of each training site. Without them, the rules count on a validation.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -80,6 +83,7 @@ def configure(
         has_pretrained=has_pretrained,
         starts_from_resnet=starts_from_resnet,
         kept=kept,
+        site_sizes=site_sizes,
     )
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)

@@ -64,28 +64,34 @@ class _Site:
 
 
 def members_of(
-    sites: Mapping[str, Path], selection: Selection, earlier: Mapping[str, EarlierCases] | None = None
+    sites: Mapping[str, Path],
+    selection: Selection,
+    earlier: Mapping[str, EarlierCases] | None = None,
+    min_cases: Mapping[str, int] | None = None,
 ) -> list[Member]:
     """Return every case that a job with this selection trains, validates or tests on, sorted by site and name.
 
     The scans are checked, because copies and damaged cases affect the split. So do the `earlier` cases of each site, in
-    a job with `model.initial`.
+    a job with `model.initial`, and its `min_cases`, in a job with `data.fitSplit`.
 
     Raises:
         InputError: A site's dataset cannot be used.
     """
-    return [member for site in sorted(sites) for member in _read(site, sites[site], selection, earlier).used]
+    return [member for site in sorted(sites) for member in _read(site, sites[site], selection, earlier, min_cases).used]
 
 
-def moved_by_near_copies(sites: Mapping[str, Path], selection: Selection) -> list[Member]:
+def moved_by_near_copies(
+    sites: Mapping[str, Path], selection: Selection, min_cases: Mapping[str, int] | None = None
+) -> list[Member]:
     """Return the cases that get another split if near copies stay together, each with the split by its name alone.
 
     Raises:
         InputError: A site's dataset cannot be used.
     """
     affected = {site: folder for site, folder in sites.items() if _read(site, folder, selection).has_near_copies}
-    together = set(members_of(affected, replace(selection, joins_near_copies=True)))
-    return [each for each in members_of(affected, replace(selection, joins_near_copies=False)) if each not in together]
+    together = set(members_of(affected, replace(selection, joins_near_copies=True), min_cases=min_cases))
+    apart = members_of(affected, replace(selection, joins_near_copies=False), min_cases=min_cases)
+    return [each for each in apart if each not in together]
 
 
 def write_pool(
@@ -94,11 +100,12 @@ def write_pool(
     selection: Selection,
     splits: Collection[str],
     earlier: Mapping[str, EarlierCases] | None = None,
+    min_cases: Mapping[str, int] | None = None,
 ) -> dict[str, Member]:
     """Make the folder `out` a dataset with the sites' cases of `splits`, such as "test".
 
-    A pool that is already there is replaced if it differs, and otherwise left untouched. `earlier` is as in
-    `members_of`.
+    A pool that is already there is replaced if it differs, and otherwise left untouched. `earlier` and `min_cases`
+    are as in `members_of`.
 
     Returns:
         The members by the name that their cases have in the pool, such as north/case_7.
@@ -110,7 +117,7 @@ def write_pool(
     if unknown := sorted(set(splits) - set(SPLITS)):
         raise InputError(f"{listed(unknown)} is no split; choose among {listed(SPLITS)}")
     _check_destination(out, sites)
-    read = {site: _read(site, sites[site], selection, earlier) for site in sorted(sites)}
+    read = {site: _read(site, sites[site], selection, earlier, min_cases) for site in sorted(sites)}
     chosen = {site: found for site, found in read.items() if any(each.split in splits for each in found.used)}
     if not chosen:
         cause = f"no site has a case for the split {' or '.join(splits)}"
@@ -159,7 +166,15 @@ def _write(path: Path, text: str) -> None:
         raise InputError(f"{path}: cannot be written ({error.strerror}); choose another folder") from error
 
 
-def _read(site: str, folder: Path, selection: Selection, earlier: Mapping[str, EarlierCases] | None = None) -> _Site:
+def _read(
+    site: str,
+    folder: Path,
+    selection: Selection,
+    earlier: Mapping[str, EarlierCases] | None = None,
+    min_cases: Mapping[str, int] | None = None,
+) -> _Site:
+    if min_cases:
+        selection = replace(selection, min_cases=min_cases[site])
     if is_pool(folder):
         raise InputError(f"{site}: {folder} is a pool; name the folders of its sites instead")
     with _as_input_error(f"{site}: {folder}"), phase(f"checking {site}"):

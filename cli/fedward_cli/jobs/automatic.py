@@ -6,6 +6,7 @@ They are chosen from the sites' data on this machine, or read from the run that 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -29,8 +30,11 @@ from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.records import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_imaging.training.pretrained import UnreachableError, find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
-from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
+from fedward_operator.hub.planning import UnresolvableError, capabilities_of, configured, given_fields
+from fedward_operator.hub.split_choice import choose_fitted_split
+from fedward_operator.hub.withheld_scores import describe_lack
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
+from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.networks.table import FALLBACK_SLICE_NETWORK, network_with_tensors
 from fedward_protocol.plan import Network
@@ -66,7 +70,7 @@ def configure_job(
 ) -> JobFile:
     """Return the job with explicit settings, chosen from the sites' data, in place of `model.auto`.
 
-    A job that needs no automatic settings, or that has no data on this machine, is returned unchanged.
+    A job that needs no automatic settings, or that has no data on this machine, keeps its settings.
 
     Args:
         job: the job as the user gave it.
@@ -79,7 +83,8 @@ def configure_job(
         InputError: a site has no usable data, or the sites do not fit each other or the job.
     """
     if not (_is_automatic(job) and job.policies):
-        return job
+        has_begun = out is not None and Folder(out).plan.exists()
+        return job if has_begun else _with_counted_patients(job, say)
     if out and (resumed := with_stored_choices(job, out)):
         return resumed
     given = _planned_fields(job.job)
@@ -104,6 +109,7 @@ def configure_job(
         starts_from_resnet=starts_from_fallback,
         earlier=job.earlier,
         obstacles=obstacles,
+        sizes=replace(job, site_data=found).site_sizes(),
     )
     try:
         is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)
@@ -127,13 +133,45 @@ def configure_job(
     return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)
 
 
+def _with_counted_patients(job: JobFile, say: Callable[[str], None]) -> JobFile:
+    """Read the data of a built-in job with explicit settings, if a site may be too small for its `minCases`."""
+    if job.site_data or job.job.spec.built_in_task is None:
+        return job
+    if max(job.min_cases.values(), default=0) <= 1:
+        return job
+    with suppress(InputError, ModuleNotFoundError):  # such a job can be planned without data and their readers
+        return replace(job, site_data=survey_sites(job, say))
+    return job
+
+
 def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
-    found = survey_sites(job, say)
-    for site, folder in job.data_folders().items():
-        if site not in found.statistics:
-            causes = (str(each) for each in found.findings if each.warning.sites == (site,))
-            raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
+    folders = job.data_folders()
+    min_cases = {site: job.min_cases[site] for site in folders}
+    fitted, _ = choose_fitted_split(job.job, min_cases, capabilities_of(job.job.spec), job.earlier)
+    found = survey_sites(replace(job, job=fitted), say)
+    errors: list[str] = []
+    for site, folder in folders.items():
+        if site in found.statistics:
+            continue
+        errors += (str(each) for each in found.findings if each.warning.sites == (site,))
+        errors.append(_explain_missing_statistics(site, folder, found.splits.get(site), min_cases[site]))
+    if errors:
+        raise InputError(*errors)
     return found
+
+
+def _explain_missing_statistics(site: str, folder: Path, split: SplitSizes | None, min_cases: int) -> str:
+    if split and split.patients < min_cases:
+        return (
+            f"{site} cannot take part, because it {describe_lack(min_cases - split.patients)} for its minCases of "
+            f"{min_cases}; add patients, or remove {site} from the job"
+        )
+    if split and 0 < split.training < min_cases:
+        return (
+            f"{site} cannot train, because its training split {describe_lack(min_cases - split.training)} for its "
+            f"minCases of {min_cases}; hold out fewer patients, or remove {site} from the job"
+        )
+    return f"{site} has no usable data; for details run: fedward data check {folder}"
 
 
 def _is_automatic(job: JobFile) -> bool:

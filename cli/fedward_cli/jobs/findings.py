@@ -12,6 +12,7 @@ from fedward_cli.records.preparation import common_statement, sites_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import solved_by
 from fedward_protocol.datasets.notices import SEE_CHECK
+from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Training
 from fedward_protocol.text import listed
@@ -134,14 +135,22 @@ class SiteData:
     """The groups of near copies, with the site and the name of each case. They are never stored."""
     refusals: list[DataFinding] = field(default_factory=list)
     """One finding for each site whose dataset could not be opened."""
+    splits: dict[str, SplitSizes] = field(default_factory=dict)
+    """The number of patients in each split, also at the sites that are too small for statistics."""
+    fitted_cases: dict[str, int] = field(default_factory=dict)
+    """The cases of all splits at each site with `data.fitSplit`, whose test need not have the job's fraction."""
 
     def before_split(self, test_fraction: float | None) -> dict[str, Statistics]:
         """Return the statistics with counts that include the job's test cases and patients, as on a hub."""
         kept = 1 - (test_fraction or 0)
-        return {
-            name: site.model_copy(update={"cases": round(site.cases / kept), "patients": round(site.patients / kept)})
-            for name, site in self.statistics.items()
-        }
+        whole = {}
+        for name, site in self.statistics.items():
+            if name in self.fitted_cases:
+                counts = {"cases": self.fitted_cases[name], "patients": self.splits[name].patients}
+            else:
+                counts = {"cases": round(site.cases / kept), "patients": round(site.patients / kept)}
+            whole[name] = site.model_copy(update=counts)
+        return whole
 
     def targets(self) -> list[str]:
         """Return the names of all sites' classification targets. Each label of a multi-label column is one target."""

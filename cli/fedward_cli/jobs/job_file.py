@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from fedward_autoconfig.inheritance import EarlierModel, inherited_fields
+from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.training.methods import BATCH_NORMS
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
@@ -40,7 +41,7 @@ from fedward_operator.hub.planning import (
     show_path,
     without_automatic_test,
 )
-from fedward_operator.hub.withheld_scores import withheld_scores
+from fedward_operator.hub.withheld_scores import Outlook
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
@@ -169,6 +170,8 @@ class JobFile:
         of_spec = [warning] if (warning := assumed_direction(self.job.spec)) else []
         if self.omits_declared_test:
             of_spec.append(_TEST_OMITTED)
+        if self.site_data and not has_run:
+            of_spec += Outlook(plan or self.plan(), self.site_sizes()).warnings()
         if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
             return of_spec
         plan = plan or self.plan()
@@ -177,10 +180,23 @@ class JobFile:
         of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
         if self.configuration:
             of_spec += other_method(each.reason for each in self.configuration.choices)
-        if self.site_data and not has_run:
-            min_cases = {site: policy.spec.privacy.min_cases for site, policy in self.policies.items()}
-            of_spec += withheld_scores(plan, self.site_data.statistics, min_cases)
         return [*of_spec, *cautions(self.given, plan, self.earlier, sites, capabilities), *of_split]
+
+    @property
+    def min_cases(self) -> dict[str, int]:
+        """The `minCases` of each site that has a policy."""
+        return {site: policy.spec.privacy.min_cases for site, policy in self.policies.items()}
+
+    def site_sizes(self) -> dict[str, SiteSize]:
+        """Return the size of each site whose data have been read."""
+        if self.site_data is None:
+            return {}
+        sizes = {}
+        for site, split in self.site_data.splits.items():
+            # The data are read without the earlier cohorts, in which patients may have another split.
+            counted = None if self.has_earlier_cohorts else split
+            sizes[site] = SiteSize(split.patients, self.min_cases[site], self.site_data.statistics.get(site), counted)
+        return sizes
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.
@@ -232,6 +248,9 @@ class JobFile:
         demands = {site: self.objections(plan, site, is_new=is_new) for site in plan.sites}
         if lacks := [f"{self.path}: SitePolicy {site}: {each}" for site in demands for each in demands[site]]:
             raise InputError(*lacks)
+        has_counted_splits = is_new and not self.has_earlier_cohorts
+        if has_counted_splits and (missed := Outlook(plan, self.site_sizes()).missed_quorum()):
+            raise InputError(f"{self.path}: {missed}")
         return self
 
     def objections(self, plan: Plan, site: str, *, is_new: bool = True) -> list[str]:

@@ -30,6 +30,7 @@ from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
+from fedward_operator.hub.withheld_scores import Outlook
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.plan.applicability import fields_ignored_by_bundles
 from fedward_protocol.privacy.required_filters import added_filter_warning
@@ -89,6 +90,8 @@ def _document(job: JobFile) -> dict[str, Any]:
     document: dict[str, Any] = {"plan": shown_plan(plan)}
     if job.policies:
         document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
+    if outlook := Outlook(plan, job.site_sizes()).rows():
+        document["outlook"] = outlook
     if model is not None:
         required = {site: policy.spec.privacy.required_filters for site, policy in job.policies.items()}
         document["traffic"] = traffic(plan, model, required)

@@ -41,6 +41,7 @@ _METHOD = (
     "privacy.",
     "seed",
     "data.splitSeed",
+    "data.fitSplit",
     "data.fold.",
 )
 _BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "data.testFraction")

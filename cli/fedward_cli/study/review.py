@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
-from fedward_cli.study import budgets, coverage, demands, first_sheet
+from fedward_cli.study import budgets, coverage, demands, first_sheet, own_split
 from fedward_cli.study.differences import JobChanges, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
@@ -93,6 +93,8 @@ def review(subject: Subject) -> Review:
         "Resources": demands.resources(subject),
         "Other sites": _listed(lists["Other sites"]) or "none",
     }
+    if split := own_split.describe_split(subject):
+        facts["Your split"] = split
     if subject.policy:
         facts["Your rules"] = describe_rules(subject.policy, plan.data.dataset)
     if placement := "; ".join(demands.placement(subject)):
@@ -215,6 +217,8 @@ def _patients(account: Account) -> str:
             f"{chosen}. {parts}, apart from those whom the dataset's own split holds out. This is {plan.data.fold} "
             "of a cross-validation: the folds together train on each patient, and release scores of all of them"
         )
+    if plan.data.fits_split:
+        return f"{chosen}. {parts}, unless the dataset has its own split, or a group would be smaller than minCases"
     return f"{chosen}. {parts}, unless the dataset has its own split"
 
 
@@ -237,6 +241,7 @@ def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -
     if subject.objection:
         yield f"Your policy rejects this job: {subject.objection}."
     yield from _risks(subject, account)
+    yield from own_split.warn_of_size(subject)
     yield from claims.large_epsilons(account)
     yield from budgets.unlimited_sums(subject, account)
     if compared and compared.weakenings:

@@ -33,6 +33,7 @@ from fedward_operator.site.admission import approval_digest
 from fedward_operator.site.study_terms import study_digest
 from fedward_operator.site.terms import enforced_policy, find_refusal
 from fedward_operator.site.views import view_site_job
+from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.privacy.utility import can_be_estimated
 
@@ -59,6 +60,7 @@ class Subject:
         last_day: The last day on which jobs may use the dataset.
         study_digest: The digest of the terms of the job's study; None for a job file.
         study_until: The last day of the approval, if the review is of the job's whole study.
+        split: The number of patients in each split, if the data are on this machine and have been split.
     """
 
     plan: Plan
@@ -83,6 +85,7 @@ class Subject:
     last_day: str | None = None
     study_digest: str | None = None
     study_until: str | None = None
+    split: SplitSizes | None = None
 
 
 def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
@@ -195,6 +198,7 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
     policy = job.policies[site].spec if site in job.policies else None
     objections = job.objections(plan, site) if policy else []
     dataset = policy.dataset(plan.data.dataset) if policy else None
+    size = job.site_sizes().get(site)
     state = "a draft that has not been submitted"
     return Subject(
         plan,
@@ -207,6 +211,7 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
         pod_template=spec.pod_template,
         backoff_limit=spec.backoff_limit,
         inspected=_counted(job, plan, site),
+        split=size.counted if size else None,
         last_day=dataset.until if dataset else None,
     )
 

@@ -21,6 +21,7 @@ _LABELS = {
     "data.validationFraction": "validation",
     "data.testFraction": "test",
     "data.fold": "test",
+    "data.fitSplit": "fitted split",
     "model.script.entry": "program",
     "model.network.name": "network",
     "model.network.args.trained_blocks": "tuned blocks",
@@ -71,6 +72,12 @@ def plan_screen(document: Mapping[str, Any], given: Mapping[str, Any], width: in
     yield ""
     yield from _table([("SETTING", "VALUE", "REASON"), *_rows(plan, choices, given)], width)
     yield ""
+    if outlook := document.get("outlook"):
+        yield from _table_of_sites(outlook, width)
+        # Only a local plan has the sites' folders, in which it has counted each split.
+        if "sites" not in document or _read(plan, "model.initial"):
+            yield from _wrapped("A site's declared or earlier split can change these answers.", width)
+        yield ""
     for line in (*(f"note: {each}" for each in lost_parts(choices)), *_licence(plan), *_estimates(document)):
         yield from _wrapped(line, width)
     guarantees = ", and the privacy guarantees" if "guarantees" in document else ""
@@ -174,10 +181,23 @@ def _table(rows: Sequence[_Row], width: int) -> Iterator[str]:
     labels = max(len(label) for label, _, _ in rows)
     values = max(len(line) for _, value, _ in rows for line in _wrapped(value, _WIDEST_VALUE, indent=""))
     reasons = width - labels - values - 2 * len(_GAP)
-    for label, value, reason in rows:
-        cells = ([label], _wrapped(value, values, indent=""), _wrapped(reason, reasons, indent=""))
-        for first, second, third in zip_longest(*cells, fillvalue=""):
-            yield _GAP.join((first.ljust(labels), second.ljust(values), third)).rstrip()
+    return _columns(rows, (labels, values, reasons))
+
+
+def _table_of_sites(outlook: Sequence[Mapping[str, str]], width: int) -> Iterator[str]:
+    rows = [("SITE", "TRAINS", "VALIDATES", "IS TESTED")]
+    rows += [(each["site"], each["training"], each["validation"], each["test"]) for each in outlook]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    while sum(widths) + len(_GAP) * (len(widths) - 1) > width:
+        widths[widths.index(max(widths))] -= 1
+    return _columns(rows, widths)
+
+
+def _columns(rows: Sequence[Sequence[str]], widths: Sequence[int]) -> Iterator[str]:
+    for row in rows:
+        cells = [_wrapped(text, width, indent="") for text, width in zip(row, widths, strict=True)]
+        for line in zip_longest(*cells, fillvalue=""):
+            yield _GAP.join(map(str.ljust, line, widths)).rstrip()
 
 
 def _wrapped(text: str, width: int, indent: str = _GAP) -> list[str]:

@@ -92,6 +92,7 @@ class FederatedJobStatusDict(TypedDict, total=False):
     model: ModelInStatusDict
     choices: list[ChoiceInStatusDict]
     dataWarnings: list[DataWarningInStatusDict]
+    outlook: list[SiteOutlookDict]
     sites: list[SiteInJobDict]
     conditions: list[ConditionDict]
 
@@ -161,6 +162,14 @@ class SiteInJobDict(TypedDict, total=False):
     metrics: dict[str, float]
     evaluatedRound: int
     labelCheck: LabelCheckInStatusDict
+
+
+@final
+class SiteOutlookDict(TypedDict, total=False):
+    site: str
+    training: str
+    validation: str
+    test: str
 
 
 @final

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -92,6 +93,7 @@ def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
         "data.splitSeed" if has_split_seed else "seed": (plan.split_seed, before.split_seed),
         "data.validationFraction": (validation, before.data.validation_fraction),
         "data.testFraction": (plan.data.test_fraction, before.data.test_fraction),
+        "data.fitSplit": (json.dumps(plan.data.fits_split), json.dumps(before.data.fits_split)),
         "data.fold": (_fold_of(plan), _fold_of(before)),
     }
     differing = [f"{field}: {theirs or 0}" for field, (own, theirs) in settings.items() if own not in (None, theirs)]

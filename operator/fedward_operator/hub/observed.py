@@ -19,6 +19,7 @@ from fedward_operator.api.typed_dicts import (
     DurationInStatusDict,
     FederatedJobStatusDict,
     RepeatedRoundDict,
+    SiteOutlookDict,
 )
 from fedward_operator.conditions import find
 from fedward_operator.hub import cautions
@@ -65,6 +66,7 @@ class PlanNotes:
         cautions: the warnings about the plan's settings.
         data_warnings: the records that `warnings` summarises; empty if a release before 0.8 made the plan.
         duration: how long the job is expected to take; None if that is unknown.
+        outlook: whether each site is large enough to train and to release scores.
     """
 
     rounds: int
@@ -73,6 +75,7 @@ class PlanNotes:
     cautions: str = ""
     data_warnings: Sequence[DataWarningInStatusDict] = ()
     duration: DurationInStatusDict | None = None
+    outlook: Sequence[SiteOutlookDict] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +136,10 @@ class Observed:
         doubts = (find(self.status.get("conditions") or (), cautions.CONDITION) or {}).get("message", "")
         records = self.status.get("dataWarnings", ())
         choices = self.status.get("choices", ())
-        known = PlanNotes(self.status.get("rounds", 0), choices, warnings, doubts, records, self.status.get("duration"))
+        outlook = self.status.get("outlook", ())
+        known = PlanNotes(
+            self.status.get("rounds", 0), choices, warnings, doubts, records, self.status.get("duration"), outlook
+        )
         return self.new_notes or known
 
     @property

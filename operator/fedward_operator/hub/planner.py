@@ -41,8 +41,8 @@ from fedward_operator.hub.planning import (
     selected_sites,
     without_automatic_test,
 )
-from fedward_operator.hub.statistics import shared_data
-from fedward_operator.hub.withheld_scores import withheld_scores
+from fedward_operator.hub.statistics import SharedData, shared_data
+from fedward_operator.hub.withheld_scores import Outlook, shared_sizes
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
@@ -198,7 +198,8 @@ class Planner:
             ancestors = earlier.plan.lineage if earlier and Capability.ANCESTORS in capabilities else ()
             of_all_sites = shared_data(spec.data.dataset, self._heartbeats(sites))
             statistics = of_all_sites.statistics
-            job, choices = configured(job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier)
+            sizes = shared_sizes(statistics, of_all_sites.min_cases)
+            job, choices = configured(job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier, sizes=sizes)
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights, ancestors)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])
@@ -206,21 +207,17 @@ class Planner:
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:
             files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
-        targets = list(plan.data.wanted_classes or ())
-        resamples, resizes = plan.training.spacing is not None, bool(plan.training.resize)
-        channels = plan.data.modalities if plan.model.is_built_in else ()
-        warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
-        if warnings is not None:
-            files["warnings.txt"] = warnings
-        if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
-            files["warnings.json"] = json.dumps(records)
+        files |= _data_warnings(plan, shared)
         if duration := estimate(spec, plan, statistics, with_gpu):
             files["duration.json"] = json.dumps(duration)
-        doubts = cautions(given, plan, earlier, shared.statistics.values(), capabilities)
+        outlook = Outlook(plan, sizes)
+        if rows := outlook.rows():
+            files["outlook.json"] = json.dumps(rows)
+        doubts = outlook.warnings()
+        doubts += cautions(given, plan, earlier, shared.statistics.values(), capabilities)
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
         doubts += _planned_without(absent)
-        doubts += withheld_scores(plan, statistics, of_all_sites.min_cases)
         if doubts:
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
@@ -280,6 +277,20 @@ class Planner:
         return code_of(found.get("data") or {})
 
 
+def _data_warnings(plan: Plan, shared: SharedData) -> dict[str, str]:
+    """Return the ConfigMap's files with the warnings about the data that the plan leaves unsolved."""
+    files = {}
+    targets = list(plan.data.wanted_classes or ())
+    resamples, resizes = plan.training.spacing is not None, bool(plan.training.resize)
+    channels = plan.data.modalities if plan.model.is_built_in else ()
+    warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
+    if warnings is not None:
+        files["warnings.txt"] = warnings
+    if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
+        files["warnings.json"] = json.dumps(records)
+    return files
+
+
 def _may_wait(spec: FederatedJobSpec, status: FederatedJobStatusDict, now: datetime) -> bool:
     """Return whether a job has been without a plan for less than its `rounds.deadline`.
 
@@ -315,8 +326,9 @@ def _reference(files: Mapping[str, str]) -> PlanReference:
     choices = json.loads(files.get("choices.json", "[]"))
     records = json.loads(files.get("warnings.json", "[]"))
     duration = json.loads(files.get("duration.json", "null"))
+    outlook = json.loads(files.get("outlook.json", "[]"))
     notes = PlanNotes(
-        plan.rounds.count, choices, files.get("warnings.txt"), files.get("cautions.txt", ""), records, duration
+        plan.rounds.count, choices, files.get("warnings.txt"), files.get("cautions.txt", ""), records, duration, outlook
     )
     return PlanReference(plan.sites, plan.digest().hex(), files["plan.json"], notes=notes)
 

@@ -12,12 +12,14 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import EarlierModel, Inheritance, inherit
+from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import Capabilities, Obstacle
 from fedward_autoconfig.spec.earlier import UnfitModelError
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, task_rules
 from fedward_operator.hub.defaults import direction_for, training_of, with_possible_profile
+from fedward_operator.hub.split_choice import choose_fitted_split
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
@@ -102,6 +104,7 @@ def configured(
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
     earlier: EarlierModel | None = None,
+    sizes: Mapping[str, SiteSize] | None = None,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Add what a job inherits from `model.initial`, replace `model.auto`, and return the reason for each new field.
 
@@ -114,6 +117,7 @@ def configured(
         has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether `model.initial`, of which nothing else is known, has the tensors of a ResNetUNet.
         earlier: the model of `model.initial`, if it is known.
+        sizes: the size and the `minCases` of each site.
 
     Raises:
         UnresolvableError: the datasets do not fit each other, or the fields that are set.
@@ -123,6 +127,9 @@ def configured(
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     capabilities = capabilities_of(job.spec, versions).with_obstacles(obstacles)
     job = job.model_copy(update={"spec": with_possible_profile(job.spec, capabilities)})
+    sizes = sizes or {}
+    min_cases = {site: each.min_cases for site, each in sizes.items()}
+    job, of_split = choose_fitted_split(job, min_cases, capabilities, earlier)
     job, inherited = _inheriting(job, earlier, statistics, capabilities)
     _check_capabilities(job.spec, capabilities)
     auto = job.spec.model.auto
@@ -141,6 +148,7 @@ def configured(
             has_pretrained=has_pretrained,
             starts_from_resnet=starts_from_resnet,
             kept=inherited.kept,
+            site_sizes=[sizes[site] for site in training_sites(sizes, job.spec.evaluation)],
         )
         if "aggregation" in made.spec:  # where no rule has chosen an algorithm, the given fields imply it
             made.spec["aggregation"].setdefault("algorithm", job.spec.aggregation.algorithm)
@@ -153,7 +161,7 @@ def configured(
         raise UnresolvableError(*findings) from error
     if unscored := [FieldError(*each) for each in evaluation_rules.channel_conflicts(spec, of_all_sites)]:
         raise UnresolvableError(*unscored)
-    return job.model_copy(update={"spec": spec}), (*inherited.choices, *made.choices)
+    return job.model_copy(update={"spec": spec}), (*inherited.choices, *of_split, *made.choices)
 
 
 def without_automatic_test(job: FederatedJob, sites: Collection[str], earlier: EarlierModel | None) -> FederatedJob:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from difflib import get_close_matches
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -20,9 +21,11 @@ from fedward_protocol.datasets.inspection import Problem as CaseProblem
 from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.text import listed
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
 _KNOWN_CODES = frozenset((*NoticeCode, *CaseProblem))
+_NOT_INSPECTED = "no inspection has produced them yet, see kubectl describe spol there"
 _UNREADABLE = "this hub cannot read the statistics, so upgrade it"
 
 
@@ -131,6 +134,19 @@ def _published(dataset: str, heartbeat: Heartbeat | None) -> PublishedDataset | 
         found = _PUBLISHED.validate_json(heartbeat.statistics).get(dataset)
     except ValidationError:
         return _UNREADABLE
+    offered = heartbeat.offer.datasets
+    if found is None and offered and dataset not in offered:
+        # A dataset with share: none is not listed, so the name may still be right.
+        closest_first = get_close_matches(dataset, offered, n=len(offered), cutoff=0)
+        return f"correct data.dataset to one of the offered datasets ({listed(closest_first)}), or {opt_in}"
     if found is None:
         return opt_in
-    return found if found.statistics else "no inspection has produced them yet, see kubectl describe spol there"
+    if found.statistics:
+        return found
+    if found.min_cases > 1:
+        # The site shares no count below its minCases, so the hub cannot distinguish the two causes.
+        return (
+            f"either the dataset has fewer usable patients than its minCases of {found.min_cases}, and the site must "
+            f"be removed from the job, or {_NOT_INSPECTED}"
+        )
+    return _NOT_INSPECTED

@@ -154,6 +154,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
         "duration": None if stage in ENDED else current_duration(seen),
         "choices": seen.notes.choices or None,
+        "outlook": seen.notes.outlook or None,
         "dataWarnings": seen.notes.data_warnings or None,
         "metrics": metrics,
         "score": None if is_untrained else (metrics or {}).get(evaluation_of(seen.spec).metric),

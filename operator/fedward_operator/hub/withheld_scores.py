@@ -1,97 +1,241 @@
-"""Predict from the sites' statistics whose `minCases` will keep a job's scores at the hospital."""
+"""Say before a job starts which sites can train, and whose `minCases` will keep their scores at the hospital."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 
+from fedward_autoconfig.small_sites import SiteSize, Split, chance_of_scores, chances_of_regions
+from fedward_operator.api.typed_dicts import SiteOutlookDict
 from fedward_protocol.advice import Advice
-from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
-from fedward_protocol.plan import Plan, Target
+from fedward_protocol.datasets.split_sizes import SplitSizes
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import Plan, secure_quorum
 from fedward_protocol.text import listed
+
+_CERTAIN = 0.99
+_LIKELY = 0.5
+_MOST_REGIONS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """Whether a site trains on a split, or releases its scores.
+
+    Attributes:
+        verdict: "yes", "probably", "unlikely", "no" or "unknown"; "-" if the job does not use the split at this site.
+        cause: What the site lacks. It has no count of a class, because everyone who can read the job sees it.
+        rare_regions: The regions whose scores will probably be missing among the released ones.
+    """
+
+    verdict: str
+    cause: str = ""
+    rare_regions: tuple[str, ...] = ()
+
+    @property
+    def is_negative(self) -> bool:
+        return self.verdict in ("no", "unlikely")
+
+    def __str__(self) -> str:
+        if self.rare_regions:
+            return f"{self.verdict}, but hardly for {listed(self.rare_regions, _MOST_REGIONS)}"
+        return f"{self.verdict}: {self.cause}" if self.cause else self.verdict
+
+
+_UNUSED = Answer("-")
+
+
+class Outlook:
+    """What each site can contribute to a job of a built-in task, given its size and its `minCases`.
+
+    Args:
+        plan: The job. A researcher's program gets no answers, because it can split and score as it likes.
+        sites: What is known about the sites. The answers for any other site are "unknown".
+    """
+
+    def __init__(self, plan: Plan, sites: Mapping[str, SiteSize]) -> None:
+        self._plan = plan
+        self._sites = sites
+        self._is_limited = plan.model.is_built_in and any(site.min_cases > 1 for site in sites.values())
+
+    def rows(self) -> list[SiteOutlookDict]:
+        """Return the table of sites; it is empty if no site is known to have a `minCases`."""
+        if not self._is_limited:
+            return []
+        return [
+            SiteOutlookDict(
+                site=name,
+                training=str(self.answer(name, "training")),
+                validation=str(self.answer(name, "validation")),
+                test=str(self.answer(name, "test")),
+            )
+            for name in self._plan.sites
+        ]
+
+    def warnings(self) -> list[str]:
+        """Return the warnings about sites that cannot train or will withhold scores, the gravest first."""
+        if not self._is_limited:
+            return []
+        return [*self._warn_of_training(), *self._warn_of_scores("test"), *self._warn_of_scores("validation")]
+
+    def missed_quorum(self) -> Advice | None:
+        """Return cause and remedy if the sites that are too small to train leave the job without its quorum."""
+        plan = self._plan
+        unable = self._negative("training") if self._is_limited else {}
+        able = len(plan.training_sites) - len(unable)
+        if not unable or able >= plan.rounds.quorum:
+            return None
+        fewest = secure_quorum(able) if plan.aggregation.is_secure else plan.aggregation.fewest_updates
+        if able >= fewest:
+            remedy = f"remove {listed(unable)} from the job, and keep rounds.quorum at {able} or below"
+        else:
+            remedy = f"replace {listed(unable)} with larger sites, because this job needs at least {fewest}"
+        statement = f"the job cannot reach its quorum of {plan.rounds.quorum}, because {self._cannot_train(unable)}"
+        return Advice(statement, self._remedy_for_training(unable, remedy))
+
+    def sizes(self, name: str) -> SplitSizes:
+        """Return the sizes of the splits at a known site."""
+        site = self._sites[name]
+        return SplitSizes(0, 0, site.patients) if self._plan.is_external(name) else site.sizes(self._plan.data)
+
+    def answer(self, name: str, split: Split) -> Answer:
+        """Return whether a site can train, or whether the scores of its validation or test can leave."""
+        if not self._uses(name, split):
+            return _UNUSED
+        site = self._sites.get(name)
+        if site is None:
+            return Answer("unknown")
+        sizes = self.sizes(name)
+        size: int = getattr(sizes, split)
+        takes_part = self._plan.is_external(name) or sizes.training >= site.smallest_group
+        if size < site.smallest_group or not takes_part:
+            return Answer("no", self._describe_lack(name, split))
+        if split == "training":
+            return Answer("yes")
+        return self._answer_by_labels(site, size)
+
+    def _uses(self, name: str, split: Split) -> bool:
+        if split == "test":
+            return name in self._plan.test_sites
+        if self._plan.is_external(name):
+            return False
+        if split == "training" or self._plan.data.validation_fraction:
+            return True
+        return name in self._sites and self.sizes(name).validation > 0  # the dataset declares them
+
+    def _describe_lack(self, name: str, split: Split) -> str:
+        site = self._sites[name]
+        if self._plan.is_external(name):
+            return describe_lack(site.smallest_group - site.patients)
+        data = self._plan.data
+        drawn = SiteSize(site.patients, site.min_cases).sizes(data)
+        if site.sizes(data) == drawn:
+            return describe_lack(site.count_lacking(split, data))
+        # The split does not follow from the fractions, so further patients may not reach the group that lacks them.
+        sizes = site.sizes(data)
+        if sizes.training < site.smallest_group:
+            split = "training"
+        return f"its {split} split {describe_lack(site.smallest_group - getattr(sizes, split))}"
+
+    def _answer_by_labels(self, site: SiteSize, size: int) -> Answer:
+        data = self._plan.data
+        has_noise = self._plan.evaluation.noise is not None
+        chance = chance_of_scores(site, size, data, has_noise=has_noise)
+        if chance < _LIKELY:
+            return Answer("unlikely", "too few of a class" if data.targets else "too few with a label")
+        by_region = {} if has_noise else chances_of_regions(site, size, data)
+        rare = tuple(region for region, each in by_region.items() if each < _LIKELY)
+        return Answer("yes" if chance >= _CERTAIN else "probably", rare_regions=rare)
+
+    def _answers(self, split: Split) -> dict[str, Answer]:
+        return {name: self.answer(name, split) for name in self._plan.sites if self._uses(name, split)}
+
+    def _negative(self, split: Split) -> dict[str, Answer]:
+        return {name: answer for name, answer in self._answers(split).items() if answer.is_negative}
+
+    def _warn_of_training(self) -> Iterator[Advice]:
+        if missed := self.missed_quorum():
+            yield missed
+        elif unable := self._negative("training"):
+            statement = f"{self._cannot_train(unable)}, so only the other sites take part"
+            yield Advice(statement, self._remedy_for_training(unable, f"remove {listed(unable)} from the job"))
+
+    def _cannot_train(self, unable: Mapping[str, Answer]) -> str:
+        return f"{_with_causes(unable)} cannot train under minCases{self._proviso(unable)}"
+
+    def _remedy_for_training(self, unable: Mapping[str, Answer], otherwise: str) -> str:
+        if any(self._sites[name].patients < self._sites[name].min_cases for name in unable):
+            return otherwise
+        return f"{self._advise_fitting()}hold out fewer patients, or {otherwise}"
+
+    def _warn_of_scores(self, split: Split) -> Iterator[Advice]:
+        answers = self._answers(split)
+        silent = self._negative(split)
+        if silent and len(silent) == len(answers):
+            statement = (
+                f"no site is expected to release {split} scores under minCases{self._proviso(silent)}, so "
+                f"{self._consequence(split)}: {_with_causes(silent)}"
+            )
+            yield Advice(statement, self._remedy_for_scores(split, silent))
+            return
+        losses = [f"{_with_causes(silent)} will probably withhold the {split} scores"] if silent else []
+        sites_by_regions = defaultdict(list)
+        for name, answer in answers.items():
+            if answer.rare_regions:
+                sites_by_regions[answer.rare_regions].append(name)
+        for regions, names in sites_by_regions.items():
+            losses.append(f"{listed(names)} will probably withhold the {split} scores of {listed(regions)}")
+        affected = {name: answer for name, answer in answers.items() if answer.is_negative or answer.rare_regions}
+        if affected:
+            statement = f"under minCases, {', and '.join(losses)}{self._proviso(affected)}"
+            yield Advice(statement, f"if you need those scores, {self._remedy_for_scores(split, affected)}")
+
+    def _consequence(self, split: Split) -> str:
+        plan = self._plan
+        if split == "test" or not plan.rounds.count:
+            return f"the job ends without a {split} result"
+        if len(plan.training.penalties or ()) > 1:
+            return "the final model has the last of training.penalties, and may overfit"
+        if plan.data.targets:
+            return "the final model is that of the last round, without a tuned threshold"
+        return "the final model is that of the last round"
+
+    def _remedy_for_scores(self, split: Split, affected: Mapping[str, Answer]) -> str:
+        if all(map(self._plan.is_external, affected)):
+            return "ask for more patients"
+        if split == "validation":
+            return "raise data.validationFraction"
+        enlarge = "lower data.fold.count" if self._plan.data.fold else "raise data.testFraction"
+        return f"{enlarge}, or test all patients of a site with evaluation.externalSites"
+
+    def _advise_fitting(self) -> str:
+        data = self._plan.data
+        if data.fit_split or data.fold or self._plan.model.initial:
+            return ""
+        return "set data.fitSplit (all sites need version 0.10), "
+
+    def _proviso(self, affected: Mapping[str, Answer]) -> str:
+        """Return the condition of a warning that rests on the job's fractions, and not on a counted split."""
+        if all(self._sites[name].counted or self._plan.is_external(name) for name in affected):
+            return ""
+        return " unless a site has its own split"
+
+
+def describe_lack(patients: int) -> str:
+    """Return "lacks 2 patients"."""
+    return "lacks 1 patient" if patients == 1 else f"lacks {patients:,} patients"
+
+
+def shared_sizes(statistics: Mapping[str, Statistics], min_cases: Mapping[str, int]) -> dict[str, SiteSize]:
+    """Return what the hub knows about the size of each site that shares its statistics."""
+    return {name: SiteSize(each.patients, min_cases.get(name, 0), each) for name, each in statistics.items()}
 
 
 def withheld_scores(plan: Plan, statistics: Mapping[str, Statistics], min_cases: Mapping[str, int]) -> list[str]:
-    """Return a warning for the validation and one for the test, if sites will probably withhold their scores.
-
-    The estimate takes the job's fractions of the shared counts, so it misses a split that a site declares itself. The
-    warnings have no counts, because everyone who can read the job sees them.
-
-    Args:
-        plan: the job. A researcher's program gets no warning, because it can split and score as it likes.
-        statistics: the statistics of the sites that share them.
-        min_cases: the `minCases` of the sites for which it is known.
-    """
-    if not plan.model.is_built_in:
-        return []
-    shares = {
-        "validation": dict.fromkeys(plan.training_sites, plan.data.validation_fraction),
-        "test": {site: 1.0 if plan.is_external(site) else plan.data.test_share for site in plan.test_sites},
-    }
-    warnings: list[str] = []
-    for split, by_site in shares.items():
-        sites_by_loss: dict[str, list[str]] = defaultdict(list)
-        for site in sorted(by_site.keys() & statistics.keys()):
-            if loss := _loss(plan, split, by_site[site], statistics[site], min_cases.get(site, 0)):
-                sites_by_loss[loss].append(site)
-        if sites_by_loss:
-            losses = [f"{', '.join(sites)} will probably withhold {loss}" for loss, sites in sites_by_loss.items()]
-            are_external = all(plan.is_external(site) for sites in sites_by_loss.values() for site in sites)
-            enlarge = "lower data.fold.count" if split == "test" and plan.data.fold else f"raise data.{split}Fraction"
-            remedy = "ask for more patients" if are_external else enlarge
-            statement = f"{', and '.join(losses)}, which would describe fewer patients than minCases"
-            if not are_external:
-                statement += " unless a site declares a larger split"
-            warnings.append(Advice(statement, f"if you need those scores, {remedy}"))
-    return warnings
+    """Return the warnings of the `Outlook` that follows from the sites' shared statistics and `minCases`."""
+    return Outlook(plan, shared_sizes(statistics, min_cases)).warnings()
 
 
-def _loss(plan: Plan, split: str, share: float, site: Statistics, min_cases: int) -> str | None:
-    """Name the scores that a site will probably withhold if a split has this `share` of its patients."""
-
-    def is_small(cases: int) -> bool:
-        patients = share * cases * site.patients / max(site.cases, 1)
-        return patients > 0 and is_small_group(max(round(patients), 1), min_cases)
-
-    everything = f"the {split} scores"
-    if is_small(site.cases):
-        return everything
-    if plan.evaluation.noise:
-        return None  # The noise protects a rare class or label instead.
-    if (task := plan.model.built_in_task) and task.has_targets:
-        sizes = (cases for target in plan.data.targets or () for cases in _class_sizes(target, site))
-        return everything if any(map(is_small, sizes)) else None
-    by_label = {label_name(each.name): _label_size(each, site) for each in site.labels}
-    by_region = {
-        region: sum(by_label.get(label_name(label), site.cases) for label in labels)
-        for region, labels in (plan.data.regions or {}).items()
-    }
-    if is_small(sum(by_region.values())):
-        return everything
-    rare = [region for region, cases in by_region.items() if is_small(cases)]
-    return f"{everything} of {listed(rare)}" if rare else None
-
-
-def _class_sizes(target: Target, site: Statistics) -> Iterator[int]:
-    """Yield the most cases that each of a target's classes can have at a site, and 1 for a rare one."""
-    shared = site.target(target.name)
-    if shared is None:
-        return
-    counts = {class_name(each.name): each.cases for each in shared.classes}
-    uncounted = site.cases - sum(filter(None, counts.values()))
-    for name in map(class_name, target.classes or ()):
-        if name in counts:
-            yield counts[name] or uncounted
-        elif uncounted:
-            yield 1  # A site does not name a class of fewer than minCases patients.
-
-
-def _label_size(label: LabelStatistics, site: Statistics) -> int:
-    """Return the most cases that can have a label, and 1 for a rare one."""
-    if label.cases is not None:
-        return label.cases
-    # A count is left out if few patients have the label, or few lack it. Only in the first case is its shape too.
-    return 1 if label.kept_dice is None else site.cases
+def _with_causes(answers: Mapping[str, Answer]) -> str:
+    return listed(f"{name} ({answer.cause})" for name, answer in answers.items())

@@ -18,6 +18,7 @@ from fedward_autoconfig.classification.picture_size import (
 from fedward_autoconfig.classification.targets import choose_classes
 from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.small_sites import chance_of_validation
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import choose_momentum
@@ -54,6 +55,8 @@ _STRONGEST_PENALTY = 3000
 The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3.
 """
 _ROUNDS_PER_PENALTY = 20
+_RELIABLE_VALIDATION = 0.9
+"""The least probability of a released validation score with which a linear head tries several penalties."""
 
 _FEWEST_PRIVATE_ROUNDS = 40
 _MOST_PRIVATE_ROUNDS = 200
@@ -248,9 +251,15 @@ def _choose_size(draft: Draft, pool: CombinedStatistics, architecture: Architect
 def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
     given_rounds = draft.get("rounds.count")
     count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
+    reason = f"from strong to weak for about {sum(samples):,} training cases; the validation patients decide"
+    if not _can_count_on_validation(draft):
+        # The last round would become the final model, and it has the weakest penalty.
+        count = 1
+        reason = (
+            "one middle penalty, because the sites may be too small to release the validation scores that choose one"
+        )
     strongest = round(2 * math.log10(_STRONGEST_PENALTY / sum(samples))) - (_PENALTIES - count) // 2
     penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
-    reason = f"from strong to weak for about {sum(samples):,} training cases; the validation patients decide"
     penalties = draft.choose("training.penalties", penalties, reason)
     reason = f"{_ROUNDS_PER_PENALTY} for each penalty reach the fit on pooled data; each sends one gradient"
     rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
@@ -262,6 +271,14 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
     patient_rounds = max(2 * rounds_per_penalty, FIRST_STEP)
     patience = max(2, math.ceil(patient_rounds / every))
     draft.choose("rounds.patience", patience, "weaker penalties are not tried once two in a row were no better")
+
+
+def _can_count_on_validation(draft: Draft) -> bool:
+    if not draft.site_sizes:
+        return True
+    data = Data.model_validate(draft.get("data"))
+    has_noise = draft.get("evaluation.noise") is not None
+    return chance_of_validation(draft.site_sizes, data, has_noise=has_noise) >= _RELIABLE_VALIDATION
 
 
 def _choose_private_head(draft: Draft, samples: list[int]) -> None:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
+from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability, Feature, with_older_sites
 from fedward_autoconfig.spec.fields import check_field, keys_of, read_field
 from fedward_protocol.datasets.patient_split import estimate_training
@@ -64,7 +65,9 @@ class Draft:
         has_pretrained: bool = True,
         starts_from_resnet: bool = False,
         kept: Iterable[str] = (),
+        site_sizes: Iterable[SiteSize] = (),
     ) -> None:
+        self.site_sizes = tuple(site_sizes)
         self.kept = {check_field(field) for field in kept}
         self.starts_from_resnet = starts_from_resnet
         self.capabilities = with_older_sites(capabilities, of_0_2=has_sites_of_0_2, of_0_3=has_sites_of_0_3)

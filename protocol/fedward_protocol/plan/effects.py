@@ -111,6 +111,7 @@ EFFECTS: Mapping[str, Effect] = {
     "data.format": _DRAWS_TEST,
     "data.patientPattern": _DRAWS_TEST,
     "data.testFraction": _DRAWS_TEST,
+    "data.fitSplit": _DRAWS_TEST,
     "data.fold": _DRAWS_TEST,
     "data.fold.number": _DRAWS_TEST,
     "data.fold.count": _DRAWS_TEST,

@@ -1547,6 +1547,35 @@ spec:
                       type: integer
                       description: Sum of their counts; a difference between sites has none
                       minimum: 0
+              outlook:
+                type: array
+                description: What each site can contribute, by its statistics when the plan was made
+                maxItems: 256
+                items:
+                  type: object
+                  description: Whether a site is large enough for its minCases, and how many patients it lacks otherwise.
+                  required:
+                  - site
+                  - training
+                  - validation
+                  - test
+                  properties:
+                    site:
+                      type: string
+                      description: Name of the site
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                    training:
+                      type: string
+                      description: Whether it can train
+                      maxLength: 2048
+                    validation:
+                      type: string
+                      description: Whether its validation scores can leave
+                      maxLength: 2048
+                    test:
+                      type: string
+                      description: Whether its test scores can leave
+                      maxLength: 2048
               sites:
                 type: array
                 description: Selected sites

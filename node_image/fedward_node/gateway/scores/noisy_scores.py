@@ -180,6 +180,8 @@ class NoisyReleases:
         is_untrained = model.round == 0 and not plan.validates(0)
         if is_untrained or is_small_group(patients or len(set(cases.patients)), token.min_cases):
             return
+        if plan.data.fits_split and not (patients or cases.patients):
+            return  # The undersized group trains, and pure noise would only blur the other sites' scores.
 
         def charge() -> bytes | None:
             random = Random(secrets.token_bytes(32))

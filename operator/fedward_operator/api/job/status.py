@@ -73,6 +73,15 @@ class DataWarningInStatus(Resource):
     count: int | None = Field(None, ge=0, description="Sum of their counts; a difference between sites has none")
 
 
+class SiteOutlook(Resource):
+    """Whether a site is large enough for its minCases, and how many patients it lacks otherwise."""
+
+    site: Name = Field(description="Name of the site")
+    training: Sentence = Field(description="Whether it can train")
+    validation: Sentence = Field(description="Whether its validation scores can leave")
+    test: Sentence = Field(description="Whether its test scores can leave")
+
+
 class DurationInStatus(Resource):
     """How long all rounds of a job take."""
 
@@ -134,6 +143,9 @@ class FederatedJobStatus(Resource):
     )
     data_warnings: tuple[DataWarningInStatus, ...] | None = Field(
         None, max_length=MOST_DATA_WARNINGS, description="Warnings about the data when the plan was made, by code"
+    )
+    outlook: tuple[SiteOutlook, ...] | None = Field(
+        None, max_length=256, description="What each site can contribute, by its statistics when the plan was made"
     )
     sites: tuple[SiteInJob, ...] = Field(
         (), max_length=256, description="Selected sites", json_schema_extra=keyed_by("name")

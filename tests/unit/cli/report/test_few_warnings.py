@@ -1,6 +1,7 @@
 """A check, a run and a comparison warn of each cause once, and show facts about classes in a table."""
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
@@ -123,7 +124,7 @@ def test_withheld_scores_are_predicted_only_before_the_run(tmp_path):
     strict = north.spec.model_copy(update={"privacy": north.spec.privacy.model_copy(update={"min_cases": 3})})
     job = replace(job, policies=job.policies | {"north": north.model_copy(update={"spec": strict})})
     (warning,) = set(job.cautions()) - set(job.cautions(has_run=True))
-    assert warning.startswith("north will probably withhold the validation scores")
+    assert re.search(r"north \(.*\) will probably withhold the validation scores", warning)
 
 
 def trained(folder, *names):

@@ -1,6 +1,7 @@
 """A plan says which sites will probably keep their scores, before anybody approves it."""
 
 import json
+from datetime import UTC, datetime
 
 import pytest
 from tests.unit.autoconfig import factories
@@ -11,8 +12,11 @@ from tests.unit.operator.made_up_statistics import statistics
 from tests.unit.operator.site.test_sharing import sharing
 
 from fedward_operator.api.policy import SharedDataset
+from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.conditions import find
-from fedward_operator.hub.withheld_scores import withheld_scores
+from fedward_operator.hub.cache import Heartbeat
+from fedward_operator.hub.statistics import shared_data
+from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, withheld_scores
 from fedward_operator.site.sharing import published
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.datasets.statistics import LabelStatistics
@@ -24,8 +28,15 @@ SMALL = hospital(100, benign=70, malignant=30)
 def warned(plan, site, min_cases=10):
     """Return what the plan's first site is expected to withhold."""
     name = plan.sites[0]
-    warnings = withheld_scores(plan, {name: site}, {name: min_cases})
-    return [each.removeprefix(f"{name} will probably withhold the ").partition(",")[0] for each in warnings]
+    outlook = Outlook(plan, shared_sizes({name: site}, {name: min_cases}))
+    losses = []
+    for split in ("validation", "test"):
+        answer = outlook.answer(name, split)
+        if answer.is_negative:
+            losses.append(f"{split} scores")
+        losses += [f"{split} scores of {region}" for region in answer.rare_regions]
+    assert len(withheld_scores(plan, {name: site}, {name: min_cases})) == len(losses)
+    return losses
 
 
 @pytest.mark.parametrize(
@@ -70,6 +81,13 @@ async def test_a_jobs_status_names_the_site_whose_policy_will_withhold_scores():
     await settle(hub, spec())
     message = find(hub.api.status["conditions"], "SettingsChecked")["message"]
     assert [site for site in SITES if site in message] == ["east"]
+    assert [row["site"] for row in hub.api.status["outlook"] if row["validation"] != "yes"] == ["east"]
+
+
+def test_a_misspelt_dataset_gets_the_offered_names_with_the_closest_first():
+    offer = FederatedSiteStatus(datasets=("brain", "liver-ct"))
+    shared = shared_data("liver", {"north": Heartbeat(datetime.now(UTC), offer, statistics="{}")})
+    assert "(liver-ct, brain)" in shared.missing().message
 
 
 def test_a_class_that_a_site_may_withhold_is_not_called_absent():

@@ -37,6 +37,7 @@ OTHER_VALUES = {
     "model.local": ["head.*"],
     "data.dataset": "other",
     "data.format": "nnunet",
+    "data.fitSplit": True,
     "data.modalities": ["t1c"],
     "data.regions": {"liver": ["liver"]},
     "data.targets": [{"name": "hiv"}],

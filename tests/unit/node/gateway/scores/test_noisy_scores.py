@@ -59,6 +59,16 @@ async def test_only_noisy_sums_and_what_follows_from_them_leave_and_are_recorded
 
 
 @pytest.mark.parametrize("test", [False, True])
+async def test_a_group_that_trains_instead_releases_no_noise_and_spends_nothing(site, test):
+    new_job(site, 8)
+    site.plan = site.plan.model_copy(update={"data": site.plan.data.model_copy(update={"fit_split": True})})
+    evaluation = trainers_evaluation(site, SCORES, test=test)
+    evaluation.summaries.cases.CopyFrom(pb.SingleCases())
+    assert not noisy_of(await released(site, evaluation, min_cases=5))
+    assert not spent(site)
+
+
+@pytest.mark.parametrize("test", [False, True])
 async def test_all_releases_of_a_part_have_the_plans_epsilon_by_another_accountant(site, test):
     new_job(site, 3, classifies=False, rounds=6, every=2, regions=REGIONS)
     accountant = PLDAccountant(value_discretization_interval=1e-3)

@@ -1,0 +1,55 @@
+"""The part of a review that says how many of the hospital's patients train, validate and test."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedward_autoconfig.small_sites import SiteSize
+from fedward_cli.study.subject import Subject
+from fedward_operator.hub.withheld_scores import Outlook
+
+
+def describe_split(subject: Subject) -> str | None:
+    """Return the numbers of patients in each split, and which scores stay; None if the numbers are not known."""
+    size = _own_size(subject)
+    if size is None or subject.plan.is_external(subject.site):
+        return None
+    outlook = Outlook(subject.plan, {subject.site: size})
+    sizes = outlook.sizes(subject.site)
+    training = "for training" if subject.plan.rounds.count else "unused"
+    sentences = [
+        f"of {sizes.patients} patients, {sizes.training} {training}, {sizes.validation} for validation and "
+        f"{sizes.test} for the test"
+    ]
+    for split in ("validation", "test"):
+        answer = outlook.answer(subject.site, split)
+        if answer.is_negative:
+            sentences.append(f"No {split} score leaves your site ({answer.cause})")
+    if size.counted is None:
+        sentences.append("A declared or earlier split, opt-outs and near-duplicates can change these numbers")
+    return ". ".join(sentences)
+
+
+def warn_of_size(subject: Subject) -> Iterator[str]:
+    """Yield a warning if the hospital has too few patients to take part under its own `minCases`."""
+    size = _own_size(subject)
+    if size is None:
+        return
+    outlook = Outlook(subject.plan, {subject.site: size})
+    is_external = subject.plan.is_external(subject.site)
+    answer = outlook.answer(subject.site, "test" if is_external else "training")
+    if answer.is_negative:
+        proviso = "" if size.counted or is_external else ", unless your dataset has its own split"
+        yield (
+            f"Your site ({answer.cause}) cannot take part under your minCases of {size.min_cases}{proviso}. "
+            "Let the researcher know before anybody approves."
+        )
+
+
+def _own_size(subject: Subject) -> SiteSize | None:
+    if subject.plan.model.runs_foreign_code(subject.image):
+        return None  # such code can split as it likes
+    if subject.policy is None or subject.inspected is None or not subject.inspected.patients:
+        return None
+    patients = subject.split.patients if subject.split else subject.inspected.patients
+    return SiteSize(patients, subject.policy.privacy.min_cases, counted=subject.split)

@@ -1,0 +1,46 @@
+"""Decide whether an automatic job fits its split to the sites' `minCases`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fedward_autoconfig import Choice
+from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
+from fedward_operator.api.job import FederatedJob
+from fedward_protocol.plan.evaluation import training_sites
+
+_FIELD = "data.fitSplit"
+
+
+def choose_fitted_split(
+    job: FederatedJob, min_cases: Mapping[str, int], capabilities: Capabilities, earlier: EarlierModel | None
+) -> tuple[FederatedJob, tuple[Choice, ...]]:
+    """Return the job with `data.fitSplit` and the reason for it, or else the unchanged job and no choice.
+
+    The rule reads no statistics, so that a local run can apply it before it reads and splits the data.
+
+    Args:
+        job: The job as the user wrote it.
+        min_cases: The `minCases` of each of the job's sites.
+        capabilities: What the job can count on.
+        earlier: The model of `model.initial`, if it is known.
+    """
+    spec = job.spec
+    if spec.model.auto is None or spec.data.fit_split is not None:
+        return job, ()
+    if spec.data.fold or Capability.FIT_SPLIT not in capabilities:
+        return job, ()
+    sites = set(training_sites(min_cases, spec.evaluation))
+    if earlier and sites.intersection(earlier.plan.training_sites):
+        # With another draw, a site that has lost its cohort would score patients who trained the model.
+        is_fitted = earlier.plan.data.fits_split
+        reason = "the patients keep the split that they had for model.initial"
+    else:
+        is_fitted = any(min_cases[site] > 1 for site in sites)
+        reason = "a group below minCases could release no score, so it trains, or grows if it is a test of half that"
+    if not is_fitted:
+        return job, ()
+    data = spec.data.model_copy(update={"fit_split": True})
+    fitted = job.model_copy(update={"spec": spec.model_copy(update={"data": data})})
+    return fitted, (Choice(_FIELD, True, reason),)

@@ -1,0 +1,143 @@
+"""Predict which scores a site's `minCases` lets leave, from the sizes of its splits and its statistics."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from statistics import NormalDist
+from typing import Literal
+
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
+from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.plan import Data, Target
+
+Split = Literal["training", "validation", "test"]
+
+_MOST_LACKING = 10_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class SiteSize:
+    """What is known about the size of one site's dataset.
+
+    Attributes:
+        patients: The number of its usable patients.
+        min_cases: The `minCases` of its policy.
+        statistics: Its statistics, which show how common each class and label is.
+        counted: The sizes of the job's split, if it has been drawn from the data. Otherwise they are calculated.
+    """
+
+    patients: int
+    min_cases: int
+    statistics: Statistics | None = None
+    counted: SplitSizes | None = None
+
+    @property
+    def smallest_group(self) -> int:
+        return max(self.min_cases, 1)
+
+    def sizes(self, data: Data) -> SplitSizes:
+        """Return the sizes of the splits if this site trains."""
+        return self.counted or split_sizes(self.patients, data, self.min_cases)
+
+    def count_lacking(self, split: Split, data: Data) -> int:
+        """Return how many more patients the dataset needs before a drawn split has `min_cases` of them."""
+
+        def suffices(added: int) -> bool:
+            sizes = split_sizes(self.patients + added, data, self.min_cases)
+            size: int = getattr(sizes, split)
+            return min(size, sizes.training) >= self.smallest_group
+
+        # The search begins with few patients, because a split can shrink once another one becomes large enough.
+        most = 1
+        while most < _MOST_LACKING and not suffices(most):
+            most *= 2
+        return bisect_left(range(most), True, key=suffices)
+
+
+def chance_of_validation(sites: Iterable[SiteSize], data: Data, *, has_noise: bool) -> float:
+    """Return the probability that at least one of these training sites releases validation scores."""
+    chance_of_none = 1.0
+    for site in sites:
+        sizes = site.sizes(data)
+        if sizes.training >= site.smallest_group:
+            chance_of_none *= 1 - chance_of_scores(site, sizes.validation, data, has_noise=has_noise)
+    return 1 - chance_of_none
+
+
+def chance_of_scores(site: SiteSize, group: int, data: Data, *, has_noise: bool) -> float:
+    """Return the probability that a site releases the job's main score of `group` randomly drawn patients."""
+    if group < site.smallest_group:
+        return 0.0
+    if has_noise:
+        return 1.0  # The noise protects a rare class or label instead.
+    if site.statistics is None or site.min_cases <= 1:
+        return 1.0
+    if not data.targets:
+        return max(chances_of_regions(site, group, data).values(), default=1.0)
+    risk = 0.0
+    for target in data.targets:
+        for share in _class_shares(target, site.statistics, site.min_cases):
+            # One small class withholds every mean, but an absent class does not.
+            risk += _chance_of_fewer(site.min_cases, share, group, site.patients)
+            risk -= _chance_of_fewer(1, share, group, site.patients)
+    return max(1 - risk, 0.0)
+
+
+def chances_of_regions(site: SiteSize, group: int, data: Data) -> dict[str, float]:
+    """Return for each of a site's regions the probability that `min_cases` of `group` drawn patients have it."""
+    statistics = site.statistics
+    if statistics is None or site.min_cases <= 1:
+        return {}
+    by_label = {label_name(each.name): _label_share(each, statistics, site.min_cases) for each in statistics.labels}
+    chances = {}
+    for region, labels in (data.regions or {}).items():
+        share = min(sum(by_label.get(label_name(label), 1.0) for label in labels), 1.0)
+        if share:
+            chances[region] = 1 - _chance_of_fewer(site.min_cases, share, group, site.patients)
+    return chances
+
+
+def _chance_of_fewer(limit: int, share: float, group: int, patients: int) -> float:
+    """Return the probability that fewer than `limit` of a group have a trait that a `share` of all patients has.
+
+    This is the normal approximation of the hypergeometric distribution, with a continuity correction.
+    """
+    mean = group * share
+    variance = mean * (1 - share) * (patients - group) / max(patients - 1, 1)
+    if variance <= 0:
+        return float(round(mean) < limit)
+    return NormalDist(mean, math.sqrt(variance)).cdf(limit - 0.5)
+
+
+def _class_shares(target: Target, site: Statistics, min_cases: int) -> Iterator[float]:
+    """Yield the estimated share of a site's patients in each of a target's classes."""
+    shared = site.target(target.name)
+    if shared is None:
+        return
+    shares = {class_name(each.name): (each.cases or 0) / max(site.cases, 1) for each in shared.classes}
+    uncounted = max(1 - sum(shares.values()), 0.0)
+    for name in map(class_name, target.classes or ()):
+        if name in shares:
+            yield shares[name] or uncounted
+        else:
+            # A site does not name a class of fewer than minCases patients.
+            yield min(uncounted, _share_of_few(site, min_cases))
+
+
+def _label_share(label: LabelStatistics, site: Statistics, min_cases: int) -> float:
+    """Estimate the share of a site's patients who have a label."""
+    if label.cases is not None:
+        return label.cases / max(site.cases, 1)
+    # A count is left out if few patients have the label, or few lack it. Only in the first case is its shape too.
+    few = _share_of_few(site, min_cases)
+    return few if label.kept_dice is None else 1 - few
+
+
+def _share_of_few(site: Statistics, min_cases: int) -> float:
+    """Return the share of a withheld group, assuming that its size is in the middle of the possible ones."""
+    return min_cases / 2 / max(site.patients, min_cases)

@@ -1,0 +1,107 @@
+"""The plan, the review and the comparisons of a local job whose sites are small for their `minCases`."""
+
+import pytest
+import yaml
+from tests.unit.cli.scans import write_site
+
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.local.compare.trainings import Design
+from fedward_cli.local.compare.variants import choose_variants
+from fedward_cli.local.plan import plan_summary
+from fedward_cli.local.request import Request
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import Subject
+from fedward_imaging.datasets.opening import case_reader, open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_operator.api.job import Resources
+from fedward_operator.api.policy import InspectedDataset
+
+pytestmark = pytest.mark.heavy
+
+PATIENTS = {"north": 13, "south": 5, "west": 6, "tiny": 3}
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    for site, count in PATIENTS.items():
+        write_site(root / site, [f"{site}{number}" for number in range(count)])
+    return root
+
+
+def job_at(root, sites, *overrides):
+    job = {"model": {"auto": {}}, "data": {"dataset": "data", "testFraction": 0.2}, "sites": {"names": sites}}
+    resources = [("FederatedJob", "job", job)]
+    for site in sites:
+        dataset = {"name": "data", "volume": {"hostPath": {"path": site}}}
+        resources.append(("SitePolicy", site, {"datasets": [dataset], "privacy": {"minCases": 5}}))
+    documents = [
+        {"apiVersion": "fedward.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+        for kind, name, spec in resources
+    ]
+    (root / "job.yaml").write_text(yaml.safe_dump_all(documents))
+    return Request(root / "job.yaml", (), overrides=overrides).job()
+
+
+def cases_in_test(job):
+    plan = configure_job(job, print).plan()
+    names = set()
+    for site, folder in job.data_folders().items():
+        selection = Selection.for_job(plan, is_external=plan.is_external(site), min_cases=job.min_cases[site])
+        dataset = open_dataset(folder, selection)
+        used = dataset.check(case_reader(dataset.channels)).used
+        names |= {each.case.name.rpartition("/")[2] for each in used if each.split == "test"}
+    return names
+
+
+def test_the_plan_shows_what_each_site_lacks(root):
+    screen = plan_summary(configure_job(job_at(root, ["north", "south"]), print), 80)
+    lines = [" ".join(line.split()) for line in screen.splitlines()]
+    assert "north yes no: lacks 10 patients yes" in lines
+    assert "south yes no: lacks 18 patients no: lacks 8 patients" in lines
+
+
+def test_a_site_below_its_min_cases_is_named(root):
+    with pytest.raises(InputError, match=r"tiny .* lacks 2 patients for its minCases of 5"):
+        configure_job(job_at(root, ["north", "tiny"]), print)
+
+
+def test_a_site_that_cannot_train_stops_only_a_job_whose_quorum_needs_it(root):
+    unfitted = (root, ["north", "west"], "data.fitSplit=false")
+    with pytest.raises(InputError, match=r"quorum of 2, because west \(lacks 1 patient\)"):
+        configure_job(job_at(*unfitted), print).check_local()
+    job = configure_job(job_at(*unfitted, "rounds.quorum=1"), print).check_local()
+    assert job.cautions()[0].startswith("west (lacks 1 patient) cannot train")
+
+
+@pytest.mark.parametrize(
+    ("patients", "numbers", "warns"),
+    [(16, "11 for training, 0 for validation and 5 for the test", False), (4, "4 for training, 0", True)],
+)
+def test_a_review_has_the_hospitals_own_numbers(root, patients, numbers, warns):
+    job = configure_job(job_at(root, ["south"]), print)
+    inspected = InspectedDataset(name="data", basis="0" * 32, complete=patients, patients=patients)
+    page = review(Subject(job.plan(), "south", job.policies["south"].spec, None, Resources(), "", inspected=inspected))
+    assert numbers in dict(page.facts)["Your split"]
+    assert any("cannot take part" in each for each in page.warnings) == warns
+
+
+def test_the_baselines_test_the_patients_of_the_federation(root, tmp_path):
+    job = job_at(root, ["north", "south"])
+    design = Design(job, tmp_path, configure_job(job, print).plan, has_own_policies=True)
+    tested = [cases_in_test(design.job_of(each)) for each in design.trainings(choose_variants(None, {}, ()), 1)]
+    assert len(tested[0]) == 5
+    assert tested == [tested[0]] * 4
+
+
+def test_a_comparison_that_began_without_a_fitted_split_keeps_its_patients(root, tmp_path):
+    job = job_at(root, ["north"])
+    plan = configure_job(job, print).plan()
+    begun = plan.model_copy(update={"data": plan.data.model_copy(update={"fit_split": None})})
+    design = Design(job, tmp_path, lambda: begun, has_own_policies=True)
+    first, second = design.trainings(choose_variants(None, {}, ["federated"]), 2)
+    Folder(first.folder).make()
+    Folder(first.folder).plan.write_bytes(begun.canonical())
+    assert len(cases_in_test(design.job_of(second))) == 3

@@ -1,0 +1,167 @@
+"""The plan's table of sites agrees with what their trainers draw and their gateways release."""
+
+import re
+from collections import Counter
+from datetime import UTC, datetime, timedelta
+from random import Random
+
+import pytest
+from tests.unit.autoconfig import factories
+
+import fedward
+from fedward.job_file import Job
+from fedward.splits import divide
+from fedward_autoconfig.inheritance import EarlierModel
+from fedward_node.gateway.calls.relay import check_training_size
+from fedward_node.gateway.limits import egress
+from fedward_node.gateway.scores.evaluations import release
+from fedward_node.gateway.storage.cohorts import Cohorts
+from fedward_node.trainer.evaluations import Evaluations
+from fedward_node.trainer.program import Result
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.planning import configured, resolve
+from fedward_operator.hub.withheld_scores import Outlook, shared_sizes
+from fedward_protocol.datasets.statistics import LabelStatistics
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.wire import federation_pb2 as pb
+
+CLASSIFIER = {"targets": [{"name": "diagnosis"}], "testFraction": 0.2}
+
+
+def with_tumours(patients):
+    return factories.site(cases=patients, labels=[LabelStatistics(name="tumour", value=1, cases=patients)])
+
+
+def with_diagnoses(patients, malignant):
+    classes = [{"name": "benign", "cases": patients - malignant}, {"name": "malignant", "cases": malignant}]
+    return factories.site((64, 64), cases=patients, labels=(), targets=[{"name": "diagnosis", "classes": classes}])
+
+
+def plan_at_hub(sites, min_cases, versions=(), earlier=None, **given):
+    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
+    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata}
+    job = FederatedJob.model_validate(document | {"spec": factories.job_spec(sites, **given)})
+    statistics = factories.named(sites)
+    sizes = shared_sizes(statistics, factories.named(min_cases))
+    job, _ = configured(job, statistics, has_gpu=False, versions=versions, earlier=earlier, sizes=sizes)
+    plan = resolve(job, {name: {} for name in statistics}, None, "example.org")
+    return plan, Outlook(plan, sizes)
+
+
+def run_site(folder, plan, name, patients, min_cases, malignant=0):
+    """Split and score a site's patients, and return the splits that its gateway lets contribute."""
+    now = datetime.now(UTC)
+    token = JobToken(
+        token_id="1",
+        federation=plan.federation,
+        job=plan.job,
+        attempt=1,
+        site=name,
+        dataset=plan.data.dataset,
+        plan_digest=plan.digest().hex(),
+        aggregator="unused:1",
+        aggregator_name="unused",
+        not_before=now,
+        expires=now + timedelta(days=1),
+        min_cases=min_cases,
+    )
+    job = Job(plan.model_dump(mode="json", by_alias=True), name, (), folder, min_cases=min_cases)
+    split = divide(list(range(patients)), [f"{name}{number}" for number in range(patients)], job)
+    try:
+        check_training_size(token, len(split.training), Cohorts(folder, audit=None))
+    except RefusedError:
+        return set()
+    contributed = {"training"} if split.training else set()
+    for part, group in (("validation", split.validation), ("test", split.test)):
+        if not group:
+            continue
+        values = [0.3 + number / 997 for number in group]
+        if plan.data.targets:
+            labels = [int(number < malignant) for number in group]
+            scores = fedward.classification(values, labels, cases=group, patients=group, classes=["malignant"])
+        else:
+            scores = fedward.per_case({"dice": values}, cases=group, patients=group)
+        result = Result(0, dict(scores), scores=scores.single)
+        received = Evaluations(folder, plan).summarise(pb.ModelRef(digest=bytes(32)), result, is_test=part == "test")
+        leaving = egress.evaluation(received, min_cases)
+        release(received, leaving, token, plan, len(group), min_cases)
+        if leaving.metrics:
+            contributed.add(part)
+    return contributed
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_the_table_equals_what_the_gateways_release(tmp_path, seed):
+    random = Random(seed)
+    min_cases = [random.choice([5, 10]), *random.choices([0, 2, 3, 5, 10], k=3)]
+    patients = [max(least, 1) + random.randrange(random.choice([8, 45])) for least in min_cases]
+    fold = {"fold": {"number": random.randint(1, 4), "count": 4}}
+    test = random.choice([{}, fold, *({"testFraction": share} for share in (0.1, 0.2, 0.4))])
+    plan, outlook = plan_at_hub(
+        list(map(with_tumours, patients)),
+        min_cases,
+        versions=random.choice([(), (), ["0.9.0"]]),
+        data={"validationFraction": random.choice([0.1, 0.2, 0.4]), **test},
+        evaluation=random.choice([{}, {"externalSites": ["west"]}]),
+        seed=seed,
+    )
+
+    able = 0
+    for row, count, least in zip(outlook.rows(), patients, min_cases, strict=True):
+        name = row.pop("site")
+        contributed = run_site(tmp_path, plan, name, count, least)
+        able += "training" in contributed
+        assert {split for split, answer in row.items() if answer == "yes"} == contributed
+        for split, answer in row.items():
+            if lack := re.fullmatch(r"no: lacks (\d+) patients?", answer):
+                assert split in run_site(tmp_path, plan, name, count + int(lack[1]), least)
+                assert split not in run_site(tmp_path, plan, name, count + int(lack[1]) - 1, least)
+            else:
+                assert answer in ("yes", "-")
+    assert bool(outlook.missed_quorum()) == (able < plan.rounds.quorum)
+
+
+@pytest.mark.heavy
+def test_a_classifiers_answers_are_as_sure_as_they_sound(tmp_path):
+    random = Random(0)
+    sites = [(count, round(count * random.uniform(0.3, 0.5))) for count in range(20, 200, 5)]
+    plan, outlook = plan_at_hub([with_diagnoses(*each) for each in sites], [5] * len(sites), data=CLASSIFIER)
+    outcomes = Counter()
+    for name, (patients, malignant) in factories.named(sites).items():
+        contributed = run_site(tmp_path, plan, name, patients, 5, malignant)
+        outcomes.update((outlook.answer(name, split).verdict, split in contributed) for split in ("validation", "test"))
+
+    assert outcomes["yes", True] > outcomes["yes", False] == outcomes["no", True] == 0
+    assert outcomes["probably", True] > outcomes["probably", False]
+    assert outcomes["unlikely", True] < outcomes["unlikely", False]
+
+
+def test_a_linear_head_that_nobody_can_validate_gets_the_middle_penalty():
+    sites = [with_diagnoses(40, 20)] * 3
+    validated, _ = plan_at_hub(sites, [5, 5, 0], data=CLASSIFIER)
+    unvalidated, _ = plan_at_hub(sites, [5, 5, 5], data=CLASSIFIER)
+    assert len(validated.training.penalties) == 7
+    assert unvalidated.training.penalties == (validated.training.penalties[3],)
+
+
+def test_a_test_that_nobody_may_report_is_the_first_warning():
+    _, outlook = plan_at_hub([with_tumours(8)] * 2, [5, 5], data={"testFraction": 0.2})
+    assert "without a test result" in outlook.warnings()[0].statement
+    assert "evaluation.externalSites" in outlook.warnings()[0].remedy
+
+
+@pytest.mark.parametrize(
+    ("min_cases", "version", "is_fitted"), [(5, "0.10.0", True), (5, "0.9.0", False), (1, "0.10.0", False)]
+)
+def test_a_split_is_fitted_if_a_site_has_min_cases_and_all_can_follow(min_cases, version, is_fitted):
+    plan, _ = plan_at_hub([with_tumours(16)], [min_cases], [version])
+    assert (b"fitSplit" in plan.canonical()) == is_fitted
+
+
+@pytest.mark.parametrize("version", ["0.9.0", "0.10.0"])
+def test_a_continued_job_draws_as_the_earlier_one_did(version):
+    sites = [with_tumours(16)]
+    first, _ = plan_at_hub(sites, [5], [version])
+    second, _ = plan_at_hub(sites, [5], earlier=EarlierModel(first), model={"initial": {"job": "first"}})
+    assert second.data.fit_split == first.data.fit_split
