@@ -245,6 +245,8 @@ def site_samples(
     if policy is not None:
         yield from _budget_samples(policy)
     for part in caches.site_jobs.values()[-_MAX_JOBS:]:
+        if part.kept_from:
+            continue  # it is no job, and a job may have the same labels
         key = part.spec["job"]["namespace"], part.spec["job"]["name"]
         state = part.status.get("state", reasons.PENDING)
         yield "site_job_state", (*key, state), 1

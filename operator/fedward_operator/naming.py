@@ -35,6 +35,8 @@ The API server lets users write only their own name (sitejobs-approvals.yaml).
 """
 APPROVED_STUDY = "fedward.io/approved-study"
 """The annotation that extends a SiteJob's approval to its study: the digest of the study's terms, and its last day."""
+KEPT_STUDY = "fedward.io/kept-study"
+"""The annotation of a SiteJob that only keeps a study's approval: the uid of the deleted SiteJob that had it."""
 DECLINER = "fedward.io/declined-by"
 DECLINE_REASON = "fedward.io/decline-reason"
 """The annotation with the reason why a person declined a SiteJob. The hub receives it, but not the person's name."""

@@ -101,6 +101,20 @@ class Approval(Frozen):
     )
 
 
+class StudyScope(Frozen):
+    """The approval of a study under which a job runs. All jobs under it hold out the same patients.
+
+    Attributes:
+        job: The uid of the job that a person approved.
+        since: When they approved it.
+        accepts_changes: They approved it after a review which said that held-out patients had changed.
+    """
+
+    job: Annotated[str, Field(min_length=1, max_length=64)]
+    since: AwareDatetime
+    accepts_changes: bool = False
+
+
 class TokenSubject(Frozen):
     """The fields of a job token that a trainer reads. Others are ignored, so later versions' tokens can be read too."""
 
@@ -158,6 +172,7 @@ class JobToken(Frozen):
     """The job in the same namespace whose model this one continues."""
     not_before: AwareDatetime
     expires: AwareDatetime
+    study: StudyScope | None = Field(None, exclude_if=lambda value: value is None)
 
     @model_validator(mode="after")
     def _expires_after_it_begins(self) -> JobToken:

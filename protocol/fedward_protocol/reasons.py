@@ -50,6 +50,7 @@ class Reason(StrEnum):
     AUDIT_FAILED = "AuditFailed"
     HUB_UNREACHABLE = "HubUnreachable"
     NETWORK_OPEN = "NetworkOpen"
+    HELD_OUT_CHANGED = "HeldOutChanged"
     # problems of a site's data or program
     DATASET_EMPTY = "DatasetEmpty"
     DATASET_FORMAT_UNKNOWN = "DatasetFormatUnknown"
@@ -120,6 +121,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.AUDIT_FAILED: "the audit log could not be written, so nothing was sent",
     Reason.HUB_UNREACHABLE: "the gateway cannot reach the aggregator",
     Reason.NETWORK_OPEN: "the cluster does not enforce network policies on all of a trainer's traffic",
+    Reason.HELD_OUT_CHANGED: "the held-out patients differ from those of the approved study, so a person has to decide",
     Reason.DATASET_EMPTY: "the dataset has no usable training case",
     Reason.DATASET_FORMAT_UNKNOWN: "the folder's layout is unknown",
     Reason.DATASET_UNREADABLE: "the dataset's folder cannot be opened",

@@ -24,6 +24,7 @@ from fedward_operator.naming import (
     APPROVER,
     DECLINE_REASON,
     DECLINER,
+    KEPT_STUDY,
     LABEL_SIDE,
     SIGNER,
     certificate_request,
@@ -89,13 +90,32 @@ def find_site_job(name: str, namespace: str | None, run: Kubectl = kubectl) -> M
     """
     if "/" not in name and (found := find(run, SITE_JOBS, name, namespace)):
         return found
-    named = {"{namespace}/{name}".format(**each["spec"]["job"]): each for each in read_site_jobs(namespace, run)}
+    # A job comes last, and so takes precedence over the kept approval of a deleted job with the same name.
+    stored = sorted(read_site_jobs(namespace, run), key=is_kept_study, reverse=True)
+    named = {"{namespace}/{name}".format(**each["spec"]["job"]): each for each in stored}
     matching = [job for job in named if name in (job, job.partition("/")[2])]
     if not matching:
         raise ClusterError(f"there is no SiteJob {name}; fedward approve lists what waits")
     if len(matching) > 1:
         raise ClusterError(f"several jobs are called {name}; name one of {', '.join(sorted(matching))}")
     return named[matching[0]]
+
+
+def is_kept_study(found: Manifest) -> bool:
+    """Return whether a SiteJob only keeps the approval of a study, whose approved job is deleted."""
+    return KEPT_STUDY in (found["metadata"].get("annotations") or {})
+
+
+def job_to_approve(name: str, namespace: str | None, run: Kubectl = kubectl) -> Request:
+    """Return what a SiteJob requests.
+
+    Raises:
+        ClusterError: There is no such SiteJob, or its job is deleted.
+    """
+    request = job_request(name, namespace, run)
+    if is_kept_study(request.found):
+        raise ClusterError(f"{name} is deleted, and only its study's approval remains; name one of the study's jobs")
+    return request
 
 
 def read_site_jobs(namespace: str | None, run: Kubectl = kubectl) -> list[Manifest]:

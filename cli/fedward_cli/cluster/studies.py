@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import cast
@@ -19,7 +20,7 @@ from fedward_operator.api.typed_dicts import SiteJobDict, StudyApprovalDict
 from fedward_operator.conditions import read_time
 from fedward_operator.manifests import Manifest
 from fedward_operator.site.decide import find_outcome
-from fedward_operator.site.studies import approved_study, study_annotation
+from fedward_operator.site.studies import approved_study, outlasts_its_job, study_annotation
 from fedward_operator.site.study_terms import fields_outside
 from fedward_operator.site.views import SiteJobView, view_site_job
 
@@ -56,6 +57,21 @@ def describe(study: StudyApprovalDict) -> str:
     return f"The study of {study['job']} is approved until {study['until']}, by {study['user']}."
 
 
+def list_studies(namespace: str | None, run: Kubectl = kubectl) -> Iterator[str]:
+    """Yield a paragraph for each approval of a study that is in force, with the command that ends it."""
+    for job in _views(namespace, run):
+        study = _study_of(job)
+        if study is None:
+            continue
+        lines = [describe(study)]
+        if job.kept_from:
+            lines.append("The approved job is deleted.")
+        if not outlasts_its_job(job):
+            lines.append("It was approved with version 0.9, and so also ends when that job is deleted.")
+        lines.append(f"To end it: fedward decline {job.name} --study" + (f" -n {namespace}" if namespace else ""))
+        yield "\n  ".join(lines)
+
+
 def covering_jobs(found: Manifest, run: Kubectl = kubectl) -> list[str]:
     """Return the names of the SiteJobs whose study's approval would let a job like this one start."""
     job = view_site_job(cast(SiteJobDict, found))
@@ -63,6 +79,10 @@ def covering_jobs(found: Manifest, run: Kubectl = kubectl) -> list[str]:
     for other in _views(found["metadata"]["namespace"], run):
         study = _study_of(other)
         if study is None:
+            continue
+        if not job.kept_from and study["job"] == "{namespace}/{name}".format(**job.spec["job"]):
+            # The signed sheet ends the study by this name, even if another job has taken the name since.
+            names.append(other.name)
             continue
         with suppress(ValueError):  # a job that cannot be read belongs to no further study
             if other.uid == job.uid or study == job.status.get("coveredBy") or not fields_outside(job, other):
@@ -77,10 +97,15 @@ def wait_until_ended(covering: Request, run: Kubectl = kubectl) -> None:
         ClusterError: The operator has not acted in time.
     """
     namespace = covering.found["metadata"]["namespace"]
+    ended = status_of_site_job(covering.found).get("approvedStudy")
 
     def has_ended() -> bool:
-        unfinished = [job for job in _views(namespace, run) if not find_outcome(job.status, job.spec["attempt"])]
-        return all((job.status.get("coveredBy") or {}).get("job") != covering.details["job"] for job in unfinished)
+        for job in _views(namespace, run):
+            if job.spec["job"] == covering.found["spec"]["job"] and _study_of(job):
+                return False
+            if ended and job.status.get("coveredBy") == ended and not find_outcome(job.status, job.spec["attempt"]):
+                return False
+        return True
 
     wait_for_operator(has_ended, "the study's approval is withdrawn, but its jobs may still run", namespace)
 

@@ -98,17 +98,20 @@ def decline(
         approvals.decline_job(each, reason)
     for each in declined:
         approvals.wait_until_declined(each)
-        done = "Withdrew the approval of" if each.is_approved else "Declined"
-        typer.echo(f"{done} {each.details['job']}. It does not run here; what has left already cannot be recalled.")
-        typer.echo(after_decline(each.found))
+        if approvals.is_kept_study(each.found):
+            typer.echo(f"The approved job {each.details['job']} is already deleted.")
+        else:
+            done = "Withdrew the approval of" if each.is_approved else "Declined"
+            typer.echo(f"{done} {each.details['job']}. It does not run here; what has left already cannot be recalled.")
+            typer.echo(after_decline(each.found))
         if each.name in covering:
             studies.wait_until_ended(each)
             typer.echo("Ended its study's approval. Jobs that relied on it wait again, and keep their working copies.")
     if others and not study:
         typer.echo("Its study is still approved, so the same job would start under a new name. --study ends that.")
     if covering:
-        for remaining in studies.approved_studies(namespace):
-            typer.echo(studies.describe(remaining))
+        for remaining in studies.list_studies(namespace):
+            typer.echo(remaining)
 
 
 def approve(
@@ -145,10 +148,10 @@ def approve(
         waiting = approvals.pending_sites() if is_site else approvals.pending_jobs(namespace)
         text = "\n".join(map(str if is_site else describe_waiting_job, waiting)) or "Nothing waits for an approval."
         if not is_site:
-            text = "\n".join([text, *map(studies.describe, studies.approved_studies(namespace))])
+            text = "\n".join([text, *studies.list_studies(namespace)])
         _print(output, text, {"waiting": [of_request(each) for each in waiting]})
         return
-    request = approvals.site_request(chosen) if is_site else approvals.job_request(chosen, namespace)
+    request = approvals.site_request(chosen) if is_site else approvals.job_to_approve(chosen, namespace)
     if not is_site:
         typer.echo(f"{_short_review(request.found)}\n", err=output is not Format.TEXT)
     typer.echo(request, err=output is not Format.TEXT)
@@ -253,7 +256,7 @@ def _approve_study(name: str, namespace: str | None, yes: bool, output: Format) 
     from fedward_cli.study import pages, subject
     from fedward_cli.study.review import review
 
-    request = approvals.job_request(name, namespace)
+    request = approvals.job_to_approve(name, namespace)
     reviewed = subject.as_study(subject.of_site_job(request.found))
     digest, last_day = reviewed.study_digest, reviewed.study_until
     assert digest is not None

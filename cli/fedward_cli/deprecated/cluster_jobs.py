@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 
+from fedward_cli.cluster.approvals import is_kept_study
 from fedward_cli.cluster.kubectl import (
     AwayError,
     ClusterError,
@@ -38,6 +39,7 @@ def find_either(name: str, namespace: str | None) -> Manifest:
         local: list[Manifest] = []
         with suppress(ForbiddenError, KindUnknownError):
             local = listed(kubectl, "sitejobs.fedward.io", "-l", f"{naming.LABEL_SIDE}!=hub", *within(namespace))
+        local = [each for each in local if not is_kept_study(each)]
         matches = [each for each in local if name in (each["metadata"]["name"], each["spec"]["job"]["name"])]
         if not matches:
             raise

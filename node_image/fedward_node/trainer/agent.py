@@ -155,6 +155,8 @@ class Agent:
         except RefusedError as refused:
             _log.error("cannot take part: %s", refused)
             await asyncio.to_thread(delete_lasting_cases)  # no program follows the opt-outs any longer
+            if refused.reason is Reason.HELD_OUT_CHANGED:
+                raise  # the site stays in the job, and waits for a person
             self._session = self._open_session(Cases(0, 0, 0))
             self._session.leave(refused)
             connection = asyncio.create_task(self._session.run())
@@ -180,6 +182,8 @@ class Agent:
             except RefusedError as refused:
                 _log.error("cannot take part any longer: %s", refused)
                 await asyncio.to_thread(delete_lasting_cases)
+                if refused.reason is Reason.HELD_OUT_CHANGED:
+                    raise  # the site stays in the job, and waits for a person
                 self._session.leave(refused)
                 await asyncio.wait({connection}, timeout=REPORT_FAILURE_S)
                 raise

@@ -14,7 +14,7 @@ from pathlib import Path
 import grpc
 
 from fedward_node.trainer.erasure import copies_at_rest, copies_of_results
-from fedward_node.trainer.session import GatewayClient
+from fedward_node.trainer.session import GatewayClient, explain
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
 from fedward_protocol.datasets.enrolment import CohortFolder, listed_patients
 from fedward_protocol.datasets.erasure import Selection
@@ -85,20 +85,24 @@ class CohortKeeper:
         """Have the gateway store the program's cohort if it has changed, and erase the scores of patients who left.
 
         Call it between tasks, and before their results leave.
+
+        Raises:
+            RefusedError: HELD_OUT_CHANGED, if the approval of the job's study does not cover this cohort.
         """
         found = self._folder.found.read_bytes() if self._folder.found.exists() else b""
         if found in (b"", self._reported):
             return
         cohort = await asyncio.to_thread(Cohort.parse, found)
         await asyncio.to_thread(self._erase_departed, cohort)
-        if self._is_durable:
-            await self._gateway.keep_cohort(token, found)
+        uncovered = await self._send(token, found)
         if departed := cohort.departed():
             # A gateway of 0.4 keeps their fingerprints, and would refuse the next cohort without them.
             stored = await self._read_from_gateway(token) if self._is_durable else None
             found = (stored or cohort.without_fingerprints(departed)).to_json()
             write_file(self._folder.found, found)
         write_file(self._folder.fixed, found)
+        if uncovered is not None:
+            raise uncovered
         self._reported = found
 
     async def finish(self) -> None:
@@ -120,7 +124,12 @@ class CohortKeeper:
         """
         if not self._folder.read_fixed().members:  # a start that fails must not fix the cohort
             return
-        await self.report(token)
+        try:
+            await self.report(token)
+        except RefusedError as refused:
+            # The job ends anyway, and the copies must still be erased.
+            if refused.reason is not Reason.HELD_OUT_CHANGED:
+                raise
         key, cohort = self._folder.key.read_bytes(), self._folder.read_fixed()
         # If all scans are deleted, the program ends before it reads the opt-outs.
         listed = listed_patients(self._data, key, cohort.members, self._opt_outs.lines)
@@ -139,6 +148,19 @@ class CohortKeeper:
         if self._opt_outs.lines and not follows_opt_outs:
             _log.warning("the dataset lists opt-outs, but this program uses neither federation.cases() nor split()")
         return follows_opt_outs and self._opt_outs.lines != before.lines
+
+    async def _send(self, token: bytes, cohort: bytes) -> RefusedError | None:
+        """Send the cohort to the gateway. HELD_OUT_CHANGED is returned, so that the caller can finish an erasure."""
+        if not self._is_durable:
+            return None
+        try:
+            await self._gateway.keep_cohort(token, cohort)
+        except (RefusedError, grpc.aio.AioRpcError) as error:
+            refused = explain(error)
+            if refused.reason is Reason.HELD_OUT_CHANGED:
+                return refused
+            raise
+        return None
 
     def _erase_departed(self, cohort: Cohort) -> None:
         record = self._folder.erased

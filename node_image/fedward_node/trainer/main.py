@@ -38,6 +38,8 @@ EXIT_REFUSED = 4
 """The site was refused for good, or cannot take part; starting again would not help."""
 EXIT_FRESH_POD = 5
 """The program keeps crashing in this pod. This is not reported to the hub, because the operator starts another."""
+EXIT_NEEDS_APPROVAL = 6
+"""The study's approval does not cover the job's held-out patients. The operator lets the job wait for a person."""
 EXIT_STOPPED = 128 + signal.SIGTERM
 
 _FORMATS: tuple[str, ...] = get_args(Data.model_fields["format"].annotation)
@@ -57,7 +59,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except RefusedError as refused:
         _log.error("refused for good: %s", refused, extra={"reason": refused.reason.value})
         write_termination_message(f"{refused.reason}: {refused.detail or describe(refused.reason)}")
-        return EXIT_REFUSED
+        return EXIT_NEEDS_APPROVAL if refused.reason is Reason.HELD_OUT_CHANGED else EXIT_REFUSED
     except FreshPodError as error:
         _log.error("the training program keeps failing, so a fresh pod follows: %s", error)
         write_termination_message(f"{Reason.TRAINING_FAILED}: {error}")

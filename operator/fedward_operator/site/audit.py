@@ -130,6 +130,9 @@ class AuditTrail:
 
     def observe(self, name: str, job: SiteJobView | None) -> None:
         """Queue what has been decided about a SiteJob since it was last observed."""
+        if job is not None and job.kept_from:
+            self._observe_study(name, job)
+            return
         self._observe_end(name, job)
         self._observe_study(name, job)
         if job is None:
@@ -150,10 +153,11 @@ class AuditTrail:
         before = self._queued_studies.pop(name, None)
         if job is not None and not job.deleting and (study := job.status.get("approvedStudy")):
             facts = {"by": study["user"], "at": study["time"], "study_digest": study["digest"], "until": study["until"]}
-            self._queued_studies[name] = _event("study_approved", {**_about(job), **facts}, job.uid)
-            if self._queued_studies[name] != before:
-                self._add(self._queued_studies[name])
-        elif before is not None:
+            approved = _event("study_approved", {**_about(job), **facts}, job.kept_from or job.uid)
+            if approved not in (before, *self._queued_studies.values()):
+                self._add(approved)
+            self._queued_studies[name] = approved
+        elif before is not None and before not in self._queued_studies.values():  # another SiteJob may keep it
             about = {key: value for key, value in before.facts.items() if key != "at"}
             is_over = str(about["until"]) < self._now().date().isoformat()
             self._add(_event("study_ended", about | _end_of_study(job, is_over=is_over), before.id))

@@ -24,6 +24,8 @@ from fedward_protocol.reasons import Reason
 RETRY_REFUSED_S = 30.0
 FRESH_POD = 5
 """Exit code of a trainer whose program keeps failing."""
+NEEDS_APPROVAL = 6
+"""Exit code of a trainer whose held-out patients the approval of its study does not cover."""
 _EVICTIONS_WITHIN = timedelta(days=1)
 
 WITHOUT_SLOT = {
@@ -114,6 +116,17 @@ def _running(seen: ObservedSiteJob, seconds: float | None) -> SiteJobDecision:
         why = Problem(reasons.QUEUED, "the hospital's scheduler has suspended the trainer; it resumes by itself")
         return SiteJobDecision(SiteJobStage.RUNNING, why, seconds)
     return SiteJobDecision(SiteJobStage.RUNNING, seen.refused or diagnose(seen.pods, seen.not_created), seconds)
+
+
+def needs_approval(trainer: JobView, pods: Sequence[PodView]) -> bool:
+    """Return whether a trainer has stopped because its held-out patients differ from those of its study."""
+    if trainer.deleting:
+        return False
+    # The statuses of the Job and of its pod arrive in either order.
+    if trainer.failed is not None and f"exit code {NEEDS_APPROVAL} " in trainer.failed[1]:
+        return True
+    problems = [pod.problem for pod in pods if pod.controller == trainer.uid and pod.problem]
+    return any(problem.reason == Reason.HELD_OUT_CHANGED for problem in problems)
 
 
 def restarts_of(status: SiteJobStatusDict, attempt: int) -> int:

@@ -10,6 +10,7 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.decide import WITHOUT_SLOT
+from fedward_operator.site.kept_studies import KeptStudies
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.reasons import Reason, describe
 
@@ -78,14 +79,18 @@ class Mirror:
     def __init__(self, hub: Client, client: Client, caches: SiteCaches, settings: SiteSettings) -> None:
         self._hub, self._client, self._caches = hub, client, caches
         self._namespace, self._hub_namespace = settings.namespace, naming.site_namespace(settings.site)
+        self._kept_studies = KeptStudies(client, caches, settings.namespace)
 
     async def reconcile(self, name: str) -> None:
         source = self._caches.hub_jobs.get((self._hub_namespace, name))
         copy = self._caches.site_jobs.get((self._namespace, name))
+        if copy is not None and copy.kept_from:
+            return  # it belongs to the hospital alone
         if source is not None and source.deleting:
             source = None
         if copy is not None and (source is None or not _is_copy_of(source, copy)):
             if not copy.deleting:
+                await self._kept_studies.keep(copy)
                 await self._client.delete(kinds.SITE_JOB, self._namespace, name, copy.uid)
         elif source is not None:
             current = (source.uid, source.generation, source.turn)

@@ -39,8 +39,10 @@ from fedward_operator.site.decide import (
     SiteJobStage,
     decide,
     find_outcome,
+    needs_approval,
 )
 from fedward_operator.site.isolation import TRAINER
+from fedward_operator.site.kept_studies import KeptStudies
 from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError, keep_network_policies
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
@@ -82,6 +84,7 @@ class SiteJobReconciler:
         self._client, self._caches, self._key, self._settings, self._now = client, caches, key, settings, now
         self._writer = writer
         self._guard = IsolationGuard(client, caches, settings)
+        self._kept_studies = KeptStudies(client, caches, settings.namespace)
         self._last_places: dict[str, Place] = {}
         self._last_occupants: set[str] = set()
         self._last_studies: list[StudyApprovalDict] = []
@@ -101,6 +104,8 @@ class SiteJobReconciler:
         try:
             if job is None or job.deleting:
                 return min(self._deadlines_s(name, {}), default=None)
+            if job.kept_from:
+                return await self._kept_studies.reconcile(job, self._now())
             return await self._reconcile(job, policy)
         finally:
             self._queue_others(policy)
@@ -111,6 +116,10 @@ class SiteJobReconciler:
         about = {"namespace": self._settings.namespace, "name": name, "uid": job.uid}
         if job.retry is not None and job.retry != job.status.get("retry") and "conditions" in job.status:
             await self._retry(job, job.retry, about)
+            return 0.0
+        trainer = self._caches.trainer_of(job)
+        if trainer is not None and needs_approval(trainer, self._caches.pods.of(name)):
+            await self._ask_again(job, trainer, about)
             return 0.0
         job = await self._end_outdated_approval(job, spec)
         await self._remove_withdrawn_study(job)
@@ -192,6 +201,21 @@ class SiteJobReconciler:
             del status["coveredBy"]
         await self._writer.write(about, job.status, status)
 
+    async def _ask_again(self, job: SiteJobView, trainer: JobView, about: Mapping[str, str]) -> None:
+        """Let a job wait for a person, because its held-out patients differ from those of its approved study.
+
+        The trainer is deleted last, so that the other steps are repeated after a crash.
+        """
+        cover = job.status.get("coveredBy")
+        status = job.status.copy()
+        status["heldOutChangedSince"] = cover["time"] if cover else conditions.show_time(self._now())
+        await self._writer.write(about, job.status, status)
+        if cover is None and job.approved_study:
+            # The approved job itself differs from the others, and its approval was given before that.
+            await self._remove_approval(job)
+        await self._client.delete(kinds.JOB, trainer.namespace, trainer.name, trainer.uid)
+        self._caches.trainers.drop((trainer.namespace, trainer.name))
+
     async def _remove_withdrawn_study(self, job: SiteJobView) -> None:
         """Remove a study's annotation that has outlasted the job's approval, so that a new one does not revive it.
 
@@ -243,6 +267,9 @@ class SiteJobReconciler:
         if is_completed or not is_approval_outdated(job, spec, self._settings.accept_network_policy):
             return job
         _log.warning("an approval ends, because another network policy is accepted", extra={"site_job": job.name})
+        return await self._remove_approval(job)
+
+    async def _remove_approval(self, job: SiteJobView) -> SiteJobView:
         changes = {"metadata": {"uid": job.uid, "annotations": {naming.APPROVED: None, naming.APPROVER: None}}}
         self._caches.site_jobs.put(
             await self._client.patch(kinds.SITE_JOB, self._settings.namespace, job.name, changes)
@@ -376,6 +403,8 @@ class SiteJobReconciler:
         basis = resources.basis_of(spec, policy, admitted)
         trainers, state = caches.trainers.of(job.name), caches.claims.get((settings.namespace, naming.state(job.name)))
         volume = resources.state_volume(spec, policy, settings)
+        # This comes before the first `await`, while the approval that covers the job is certain to be in the cache.
+        study = studies.find_scope(job, caches.site_jobs.values())
         try:
             await self._delete_outdated(job.name, spec.attempt, basis)
             if volume and state is not None and (state.controller != job.uid or (state.deleting and not trainers)):
@@ -385,8 +414,9 @@ class SiteJobReconciler:
             approval = find_approval(job, spec)
             token_basis = basis + (approval.model_dump_json() if approval else "")
             token_basis += resources.token_terms(spec, policy, settings)
+            token_basis += study.model_dump_json() if study else ""
             if token is None or token.basis != token_basis or token.renew_after <= conditions.show_time(now):
-                secret = resources.token_secret(job, spec, policy, token_basis, self._key, settings, now)
+                secret = resources.token_secret(job, spec, policy, token_basis, self._key, settings, now, study)
                 writes.append(self._apply("tokens", kinds.SECRET, secret))
             if volume and state is None:
                 claim = resources.state_claim(job, volume, settings)

@@ -24,7 +24,7 @@ from fedward_operator.manifests import Manifest
 from fedward_operator.pods import TMP, failure_policy, isolation_check, mount, restricted_container, restricted_pod
 from fedward_operator.site.admission import Admitted, find_approval
 from fedward_operator.site.cache import SiteSettings
-from fedward_operator.site.decide import FRESH_POD, restarts_of
+from fedward_operator.site.decide import FRESH_POD, NEEDS_APPROVAL, restarts_of
 from fedward_operator.site.isolation import INSPECTION, TRAINER, gateway_rule
 from fedward_operator.site.job_tokens import job_token
 from fedward_operator.site.placement import place
@@ -38,7 +38,7 @@ from fedward_protocol.datasets.inspection import (
     RECORD_VARIABLE,
     REPORT_PARTS,
 )
-from fedward_protocol.job_token import sign
+from fedward_protocol.job_token import StudyScope, sign
 from fedward_protocol.plan import JobIdentity, Plan
 
 REFUSED = 4
@@ -171,6 +171,7 @@ def token_secret(
     key: Ed25519PrivateKey,
     settings: SiteSettings,
     now: datetime,
+    study: StudyScope | None = None,
 ) -> Manifest:
     """Return the Secret with a trainer's plan and signed job token.
 
@@ -196,6 +197,7 @@ def token_secret(
         initial_job=owner.labels.get(naming.LABEL_INITIAL_JOB),
         not_before=now - _CLOCK_SKEW,
         expires=expires,
+        study=study,
     )
     files = {"plan.json": job.plan.encode(), "job-token": sign(token, key)}
     if settings.cohort_key:
@@ -230,7 +232,7 @@ def trainer_job(
         "backoffLimit": job.backoff_limit - restarts,
         "podReplacementPolicy": "Failed",
         # A pod cannot know that it is its Job's last, which must report the failure. So a fresh pod gets a new Job.
-        "podFailurePolicy": failure_policy({"trainer": REFUSED}, FRESH_POD),
+        "podFailurePolicy": failure_policy({"trainer": REFUSED}, FRESH_POD, NEEDS_APPROVAL),
         "template": pod,
     }
     manifest = _owned(kinds.JOB, naming.trainer_job(owner.name, job.attempt), owner, labels, settings, spec=spec)

@@ -43,6 +43,7 @@ def build_status(
         "stalledSince": of_attempt.get("stalledSince", conditions.show_time(seen.now)) if is_stalled else None,
         "restarts": max(of_attempt.get("restarts", 0), decision.restarts) or None,
         "replacements": decision.replacements or of_attempt.get("replacements"),
+        "heldOutChangedSince": before.get("heldOutChangedSince"),
         "retry": before.get("retry"),
         "queuePosition": seen.place.position if is_queued else None,
         "requeued": None if state == reasons.TRAINING else _requeued(seen, of_attempt),

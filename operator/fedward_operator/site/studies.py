@@ -1,8 +1,8 @@
 """Find the approval of a study that covers a job, so that the job needs no approval of its own.
 
 A person approves a study with an annotation on one of its SiteJobs, the covering job. The hub cannot write annotations
-at a hospital, and a covered job never covers another. So the hub can end an approval, by deleting the covering job, but
-can neither make nor prolong one.
+at a hospital, and a covered job never covers another. So the hub can neither make nor prolong an approval. When it
+deletes the covering job, `kept_studies` keeps the approval.
 """
 
 from __future__ import annotations
@@ -20,13 +20,21 @@ from fedward_operator.site.decide import find_outcome
 from fedward_operator.site.study_terms import fields_outside, study_digest
 from fedward_operator.site.terms import find_refusal
 from fedward_operator.site.views import SiteJobView
+from fedward_protocol.job_token import StudyScope
 
 _MOST_NAMED_FIELDS = 6
+_LASTING = "/lasting"
+"""Ends the annotation since version 0.10. An approval without it was given on the terms that it ends with its job."""
 
 
 def study_annotation(digest: str, last_day: str) -> str:
     """Return the value of the annotation that approves a study until a day, such as 2027-12-31."""
-    return f"{digest}/{last_day}"
+    return f"{digest}/{last_day}{_LASTING}"
+
+
+def outlasts_its_job(job: SiteJobView) -> bool:
+    """Return whether the study's approval on this SiteJob stays in force after the hub has deleted the job."""
+    return bool(job.kept_from) or job.approved_study.endswith(_LASTING)
 
 
 def seconds_left(study: StudyApprovalDict, now: datetime) -> float:
@@ -36,9 +44,16 @@ def seconds_left(study: StudyApprovalDict, now: datetime) -> float:
 
 def approved_study(job: SiteJobView, now: datetime) -> StudyApprovalDict | None:
     """Return the approval that a person has given to a study on this job; None if there is none in force."""
-    if not job.approved_study or job.deleting or find_refusal(job):
+    if job.deleting or find_refusal(job):
         return None
-    digest, _, last_day = job.approved_study.partition("/")
+    study = job.status.get("approvedStudy") if job.kept_from else _annotated_study(job, now)
+    return study if study and seconds_left(study, now) > 0 else None
+
+
+def _annotated_study(job: SiteJobView, now: datetime) -> StudyApprovalDict | None:
+    if not job.approved_study:
+        return None
+    digest, _, last_day = job.approved_study.removesuffix(_LASTING).partition("/")
     try:
         spec = SiteJobSpec.model_validate(job.spec)
         last_day = date.fromisoformat(last_day).isoformat()
@@ -55,7 +70,7 @@ def approved_study(job: SiteJobView, now: datetime) -> StudyApprovalDict | None:
     recorded = job.status.get("approvedStudy") or {}
     is_recorded = all(recorded.get(name) == value for name, value in study.items())
     study["time"] = recorded["time"] if is_recorded else conditions.show_time(now)
-    return study if seconds_left(study, now) > 0 else None
+    return study
 
 
 def find_cover(
@@ -71,7 +86,28 @@ def find_cover(
     if find_outcome(job.status, spec.attempt):
         return recorded
     covering = [study for study, outside in _compared(job, jobs, policy, now) if not outside]
-    return recorded if recorded in covering else next(iter(covering), None)
+    covering = [study for study in covering if study["time"] > job.status.get("heldOutChangedSince", "")]
+    if recorded in covering:
+        return recorded
+    # A study is approved again when its patients have changed, so the latest approval is the one that fits.
+    return max(covering, key=lambda study: study["time"], default=None)
+
+
+def find_scope(job: SiteJobView, jobs: Iterable[SiteJobView]) -> StudyScope | None:
+    """Return the approval whose held-out patients a job must keep; None if the job belongs to no approved study."""
+    approved: SiteJobView | None = None
+    if cover := job.status.get("coveredBy"):
+        approved = next((other for other in jobs if other.status.get("approvedStudy") == cover), None)
+    elif job.approved_study:
+        # This holds after the study's last day too, because the hub can delay the approved job until then.
+        approved = job
+    if approved is None or "approval" not in approved.status:
+        return None
+    return StudyScope(
+        job=approved.spec["job"]["uid"],
+        since=datetime.fromisoformat(approved.status["approval"]["time"]),
+        accepts_changes="heldOutChangedSince" in approved.status,
+    )
 
 
 def explain_outside(

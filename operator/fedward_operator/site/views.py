@@ -38,6 +38,7 @@ class SiteJobView:
         decliner, decline_reason: the user name of a person who has refused the job, and why.
         was_declined: a person had refused the job before the hospital lost its copy.
         approved_study: the annotation with which the approver has approved the job's whole study.
+        kept_from: the uid of a deleted SiteJob, if this one is no job and only keeps the approval of its study.
     """
 
     name: str
@@ -58,6 +59,7 @@ class SiteJobView:
     decline_reason: str = ""
     was_declined: bool = False
     approved_study: str = ""
+    kept_from: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +137,7 @@ def view_site_job(item: SiteJobDict) -> SiteJobView:
         decline_reason=annotations.get(naming.DECLINE_REASON, "")[:LONGEST_REASON],
         was_declined=naming.DECLINED_BEFORE in annotations,
         approved_study=annotations.get(naming.APPROVED_STUDY, ""),
+        kept_from=annotations.get(naming.KEPT_STUDY, ""),
     )
 
 

@@ -96,12 +96,16 @@ class Cohort:
     Attributes:
         key: the `key_id` of the key from which the pseudonyms are derived.
         earlier: the members of the jobs whose model this job continues; empty once the cohort is fixed.
+        study: the members of the first job under the same approval of a study; empty once the cohort is fixed.
+        altered: the cases that were missing, or had other scans or labels, when the data were last read.
     """
 
     key: Pseudonym = ""
     members: tuple[Member, ...] = ()
     changes: Changes = Changes()
     earlier: tuple[Member, ...] = ()
+    study: tuple[Member, ...] = ()
+    altered: tuple[Pseudonym, ...] = ()
 
     @classmethod
     def parse(cls, text: bytes) -> Cohort:

@@ -16,6 +16,7 @@ from pathlib import Path
 from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Changes, Cohort, Member, Part, key_id, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery, other_names
 from fedward_protocol.datasets.cohort_search import CohortIndex
+from fedward_protocol.datasets.held_out import parts_in_study
 from fedward_protocol.datasets.name_index import Named, plain_path
 from fedward_protocol.datasets.opt_out_matching import LineMatch, Matches, match_lines, without_ending
 from fedward_protocol.datasets.opt_outs import Line, names_in_line, read_opt_outs
@@ -195,11 +196,12 @@ class Enrolment:
         if cohort.members:
             members = self._with_departures(cohort.members, candidates)
         else:
-            self._draft += self._new_members(candidates, cohort.earlier, _log.warning)
+            self._draft += self._new_members(self._in_study(candidates, cohort.study), cohort.earlier, _log.warning)
             members = tuple(self._draft)
         matched = self._match(members, candidates)
         parts = self._parts(candidates, matched, members)
         found = Cohort(key_id(self._key), members, self._changes(candidates, matched, parts, members))
+        found = replace(found, altered=self._altered(candidates, matched, parts, members))
         for note in found.notes():
             _log.warning("%s", note)
         for objection in Matches(self._unsettled(members)).objections():
@@ -216,6 +218,12 @@ class Enrolment:
         trial._match_opt_outs(candidates)
         members = trial._new_members(candidates, earlier.members, _log.debug)
         return trial._parts(candidates, trial._match(members, candidates), members)
+
+    def _in_study(self, candidates: Sequence[Candidate], study: Sequence[Member]) -> Sequence[Candidate]:
+        if not study:
+            return candidates
+        parts = parts_in_study(candidates, study, self._key, is_external=self._is_external)
+        return [replace(case, part=part) for case, part in zip(candidates, parts, strict=True)]
 
     def _report(self, found: Cohort) -> None:
         if self._folder is not None and os.environ.get("RANK", "0") == "0":
@@ -434,6 +442,30 @@ class Enrolment:
 
         return [part_of(case, member) for case, member in pairs]
 
+    def _changed_contents(self, case: Candidate, member: Member) -> list[str]:
+        """Return which of a case's "scans" and "labels" differ from those at the job's start."""
+        changed = []
+        if member.image and member.image != self._pseudonym(case.image):
+            changed.append("scans")
+        labels = {self._label_fingerprint(case), self._pseudonym(case.label)}  # up to 0.4, without the case
+        if member.label and member.label not in labels:
+            changed.append("labels")
+        return changed
+
+    def _altered(
+        self,
+        candidates: Sequence[Candidate],
+        matched: Sequence[Member | None],
+        parts: Sequence[Part],
+        members: Sequence[Member],
+    ) -> tuple[str, ...]:
+        """Return the pseudonyms of the cohort's cases that are missing, or have other scans or labels."""
+        altered = {member for member in members if member.part in USED_PARTS and not member.has_left}
+        for case, member, part in zip(candidates, matched, parts, strict=True):
+            if member is not None and part != "unused" and not self._changed_contents(case, member):
+                altered.discard(member)
+        return tuple(sorted(member.case for member in altered))
+
     def _changes(
         self,
         candidates: Sequence[Candidate],
@@ -448,12 +480,9 @@ class Enrolment:
                 continue
             counts["used"] += 1
             counts["split"] += case.is_held_out and part != case.part
-            scans = {self._pseudonym(case.image)}
-            labels = {self._label_fingerprint(case), self._pseudonym(case.label)}  # up to 0.4, without the case
-            for what, now, then in (("scans", scans, member.image), ("labels", labels, member.label)):
-                if then and then not in now:
-                    _log.warning("case %s has other %s than at the job's start", case.name, what)
-                    counts[what] += 1
+            for what in self._changed_contents(case, member):
+                _log.warning("case %s has other %s than at the job's start", case.name, what)
+                counts[what] += 1
         expected = sum(member.part in USED_PARTS and not member.has_left for member in members)
         return Changes(
             waiting=counts["waiting"],

@@ -17,6 +17,7 @@ from fedward_node.gateway.scores.evaluations import Report
 from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean, sample_weight
 from fedward_node.gateway.storage.cohort_store import CohortStore as CohortStore
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
+from fedward_node.gateway.storage.study_cohorts import StudyCohorts
 from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.job_token import JobToken
@@ -32,6 +33,7 @@ class Cohorts:
     def __init__(self, state: Path, audit: JobAudit) -> None:
         self._store = CohortStore(state)
         self._lost = LostCohorts(state)
+        self._studies = StudyCohorts(state)
         self._models = state / "models"
         self._audit = audit
         self._writing = asyncio.Lock()
@@ -53,7 +55,8 @@ class Cohorts:
         """Store the cohort that a trainer uploads in `chunks`, after recording any change in the audit log.
 
         Raises:
-            RefusedError: the upload is too large, is not a cohort, or does not follow the job's fixed cohort.
+            RefusedError: the upload is too large, is not a cohort, or does not follow the job's fixed cohort. With
+                HELD_OUT_CHANGED, the approval of the job's study does not cover its held-out patients.
         """
         cohort = await _receive(chunks)
         async with self._writing:
@@ -65,25 +68,32 @@ class Cohorts:
             if lost and lost.digest != cohort.digest():
                 detail = "a restore has lost the job's cohort, and the data have changed since; start a new job"
                 raise RefusedError(Reason.PLAN_MISMATCH, detail)
-            if cohort == before:
-                return
-            record = self._store.record(token.job.uid) or self._new_record(token, "")
-            await self._audit.write(
-                "cohort",
-                token,
-                digest=cohort.digest(),
-                patients={part: cohort.patients(part) for part in USED_PARTS},
-                cases={part: cohort.cases(part) for part in USED_PARTS},
-                left=cohort.patients_who_left(),
-                continues=list(record.continues),
-                **asdict(cohort.changes),
-            )
-            if departed := cohort.departed() - before.departed():
-                await self._audit.write("erased", token, cause=Cause.OPT_OUT, patients=len(departed))
-            if not before.members:
-                self._store.write_record(record.model_copy(update={"fixed_at": datetime.now(UTC)}))
-            await asyncio.to_thread(self._store.change_cohort, token.job.uid, lambda stored: stored.updated_by(cohort))
-            self._sizes[token.job.uid] = _sizes_of(cohort)
+            is_covered = await asyncio.to_thread(self._studies.admit, token, cohort)
+            # A refused start fixes no cohort, but an opt-out from a fixed one is always recorded.
+            if cohort != before and (is_covered or before.members):
+                await self._store_change(token, before, cohort)
+            if not is_covered:
+                raise RefusedError(Reason.HELD_OUT_CHANGED)
+            self._sizes[token.job.uid] = await asyncio.to_thread(self._sizes_of, token, cohort)
+
+    async def _store_change(self, token: JobToken, before: Cohort, cohort: Cohort) -> None:
+        record = self._store.record(token.job.uid) or self._new_record(token, "")
+        await self._audit.write(
+            "cohort",
+            token,
+            digest=cohort.digest(),
+            patients={part: cohort.patients(part) for part in USED_PARTS},
+            cases={part: cohort.cases(part) for part in USED_PARTS},
+            left=cohort.patients_who_left(),
+            continues=list(record.continues),
+            **asdict(cohort.changes),
+        )
+        if departed := cohort.departed() - before.departed():
+            await self._audit.write("erased", token, cause=Cause.OPT_OUT, patients=len(departed))
+        if not before.members:
+            self._store.write_record(record.model_copy(update={"fixed_at": datetime.now(UTC)}))
+        await asyncio.to_thread(self._store.change_cohort, token.job.uid, lambda stored: stored.updated_by(cohort))
+        self._sizes.pop(token.job.uid, None)
 
     def patients(self, token: JobToken, part: Part) -> int:
         """Return the number of patients in one split of a job's cohort; 0 if the job has no cohort."""
@@ -166,8 +176,15 @@ class Cohorts:
 
     def _size(self, token: JobToken, part: Part) -> PartSize:
         if token.job.uid not in self._sizes:
-            self._sizes[token.job.uid] = _sizes_of(self._store.cohort(token.job.uid))
+            self._sizes[token.job.uid] = self._sizes_of(token, self._store.cohort(token.job.uid))
         return self._sizes[token.job.uid][part]
+
+    def _sizes_of(self, token: JobToken, cohort: Cohort) -> dict[Part, PartSize]:
+        sizes = {part: PartSize.of(cohort, part) for part in USED_PARTS}
+        if self._studies.trains_on_few_others(token, cohort):
+            # The label check scores training patients too, so it stays at the site as it does after an opt-out.
+            return {part: replace(size, is_cohort_whole=False) for part, size in sizes.items()}
+        return sizes
 
     def _read(self, token: JobToken, initial: str, ancestors: Collection[str]) -> Cohort:
         cohort = self._store.cohort(token.job.uid)
@@ -181,7 +198,8 @@ class Cohorts:
             found = self._store.cohort(other.job.uid) if other.job.uid in record.continues else Cohort()
             key = key or found.key
             earlier += found.as_earlier(is_same_dataset=other.dataset == token.dataset)
-        return Cohort(key, earlier=tuple(earlier))
+        study = self._studies.first_cohort(token).without_other_names().members
+        return Cohort(key, earlier=tuple(earlier), study=study)
 
     def _new_record(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> CohortRecord:
         # Also by name: a site that was lost before the end of a job does not know its model.
@@ -199,10 +217,6 @@ class Cohorts:
         )
 
 
-def _sizes_of(cohort: Cohort) -> dict[Part, PartSize]:
-    return {part: PartSize.of(cohort, part) for part in USED_PARTS}
-
-
 async def _receive(chunks: AsyncIterable[pb.Chunk]) -> Cohort:
     text = bytearray()
     async for chunk in chunks:
@@ -213,4 +227,4 @@ async def _receive(chunks: AsyncIterable[pb.Chunk]) -> Cohort:
         cohort = await asyncio.to_thread(Cohort.parse, bytes(text))
     except ValueError as error:
         raise RefusedError(Reason.MALFORMED, "a cohort holds only pseudonyms and counts") from error
-    return replace(cohort, earlier=())
+    return replace(cohort, earlier=(), study=())

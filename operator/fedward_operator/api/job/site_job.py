@@ -92,6 +92,9 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
     covered_by: StudyApproval | None = Field(
         None, description="The approval of a study under which this job runs; stays at the hospital"
     )
+    held_out_changed_since: Timestamp | None = Field(
+        None, description="Studies approved up to this time have other held-out patients; stays at the hospital"
+    )
     accepted_network_policies: tuple[Annotated[str, Field(max_length=512)], ...] | None = Field(
         None, max_length=256, description="Those under which a researcher's code is approved; stays at the hospital"
     )

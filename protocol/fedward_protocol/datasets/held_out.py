@@ -1,0 +1,115 @@
+"""Give all jobs of an approved study the same validation and test cases.
+
+Two scores whose groups differ by one patient reveal that patient's score. The training program places the cases with
+`parts_in_study`, and the gateway verifies the result with `held_out_digest`.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from typing import Protocol
+
+from fedward_protocol.datasets.cohort import Cohort, Member, Part, pseudonym
+
+HELD_OUT_PARTS: tuple[Part, ...] = ("validation", "test")
+
+
+class DrawnCase(Protocol):
+    """A case in the split that it would get outside a study. `enrolment.Candidate` describes the attributes."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def patient(self) -> str: ...
+    @property
+    def part(self) -> Part: ...
+    @property
+    def image(self) -> str: ...
+    @property
+    def is_held_out(self) -> bool: ...
+    @property
+    def drawn_with(self) -> str | None: ...
+
+
+def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes, *, is_external: bool) -> list[Part]:
+    """Return each case's split in a job that keeps the held-out cases of its study.
+
+    Args:
+        study: The members of the study's first cohort.
+        key: The key of their pseudonyms.
+        is_external: The site only tests.
+    """
+    held_out = [member for member in study if member.part in HELD_OUT_PARTS]
+    parts = {(member.case, member.patient): member.part for member in held_out if not member.has_left}
+    images = {member.image for member in held_out if member.image}
+    patients = {member.patient for member in held_out}
+    patients |= {pseudonym(key, case.patient) for case in cases if pseudonym(key, case.image) in images}
+    groups = {case.drawn_with for case in cases if case.drawn_with and pseudonym(key, case.patient) in patients}
+    trained = {member.patient for member in study if member.part == "training"}
+
+    def part_of(case: DrawnCase) -> Part:
+        patient = pseudonym(key, case.patient)
+        if case.part == "unused":
+            return "unused"
+        if part := parts.get((pseudonym(key, case.name), patient)):
+            return part
+        if patient in patients:
+            # A later visit would change the patient's score, and training on it would inflate that score.
+            return "unused"
+        if case.drawn_with in groups and patient not in trained:
+            # Training on a near-duplicate of a held-out scan would inflate its score too.
+            return "unused"
+        if is_external or case.is_held_out:
+            # The case may not train, and the held-out groups take no new case.
+            return "unused"
+        return "training"
+
+    return [part_of(case) for case in cases]
+
+
+def held_out_digest(cohort: Cohort) -> str:
+    """Return a digest of the cases that a job scores now. It derives from no scan and no label."""
+    altered = _altered_cases(cohort)
+    present = [member for member in _held_out(cohort) if not member.has_left]
+    entries = sorted((member.part, member.patient, member.case, member.case in altered) for member in present)
+    return hashlib.sha256(json.dumps(entries).encode()).hexdigest()
+
+
+def is_held_out_intact(cohort: Cohort) -> bool:
+    """Return whether a job still has all held-out cases as they were when its cohort was fixed."""
+    altered = _altered_cases(cohort)
+    return not any(member.has_left or member.case in altered for member in _held_out(cohort))
+
+
+def has_other_content(cohort: Cohort, first: Cohort) -> bool:
+    """Return whether a held-out case has other scans or labels than in `first`. Erased fingerprints show nothing."""
+    before = {(member.case, member.patient): member for member in _held_out(first)}
+    for member in _held_out(cohort):
+        earlier = before.get((member.case, member.patient), member)
+        for now, then in ((member.image, earlier.image), (member.label, earlier.label)):
+            if now and then and now != then:
+                return True
+    return False
+
+
+def count_differing_patients(one: Cohort, other: Cohort, part: Part) -> int:
+    """Return how many patients have other cases in one cohort's split than in the other's."""
+
+    def cases_of(cohort: Cohort) -> set[tuple[str, str]]:
+        return {(each.patient, each.case) for each in cohort.members if each.part == part and not each.has_left}
+
+    return len({patient for patient, _ in cases_of(one) ^ cases_of(other)})
+
+
+def _held_out(cohort: Cohort) -> list[Member]:
+    return [member for member in cohort.members if member.part in HELD_OUT_PARTS]
+
+
+def _altered_cases(cohort: Cohort) -> set[str]:
+    changes = cohort.changes
+    if not cohort.altered and (changes.missing or changes.changed_scans or changes.changed_labels):
+        # Releases up to 0.9 only counted these cases, so any case may be one of them.
+        return {member.case for member in cohort.members}
+    return set(cohort.altered)
