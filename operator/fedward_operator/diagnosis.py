@@ -23,7 +23,7 @@ from fedward_operator.conditions import find, holds, read_time
 from fedward_operator.kube import kinds
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.manifests import Manifest
-from fedward_operator.naming import LABEL_COMPONENT, LABEL_SIDE, site_namespace
+from fedward_operator.naming import KEPT_STUDY, LABEL_COMPONENT, LABEL_SIDE, site_namespace
 from fedward_operator.site import isolation
 from fedward_operator.site.terms import Objection, risks
 
@@ -190,7 +190,8 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
     is_mirrored = labels.get(LABEL_SIDE) == "hub"  # its FederatedJob is checked instead
     is_foreign = kind == "deployment" and labels.get("app.kubernetes.io/part-of") != "fedward"
     is_over = holds(conditions, "Completed") or holds(conditions, "Suspended")
-    if is_mirrored or is_foreign or is_over or (found.get("spec") or {}).get("revoked"):
+    is_kept_study = KEPT_STUDY in (metadata.get("annotations") or {})  # it is no job, and has no conditions
+    if is_mirrored or is_kept_study or is_foreign or is_over or (found.get("spec") or {}).get("revoked"):
         return
     where = f" -n {metadata['namespace']}" if "namespace" in metadata else ""
     subject, command = f"{kind} {metadata['name']}", f"kubectl describe {kind} {metadata['name']}{where}"

@@ -153,6 +153,13 @@ def test_one_approval_covers_a_study_until_the_hospital_ends_it(federation, star
     in_anns_name = ("annotate", "sjob", metadata["name"], "-n", north, "--overwrite", f"{APPROVED_STUDY}={prolonged}")
     assert "the user who approves the study" in run_kubectl(hospital, *in_anns_name).stderr
 
+    assert run_kubectl(federation.hub, "delete", "fjob", "first", "-n", federation.namespace).returncode == 0
+    wait_until("the approved job is deleted", lambda: metadata["name"] not in site_jobs(hospital, north))
+    federation.submit("first", [north], **study)
+    wait_until("a job of the same name arrives", lambda: metadata["name"] in site_jobs(hospital, north))
+    wait_until("it is covered", lambda: "coveredBy" in federation.site_job("first", north).get("status", {}))
+    assert "fedward decline study-" in as_ann("approve")
+
     follow(decline, "longer", "--reason=the vote has expired")
     wait_until("no trainer", with_trainers, is_it=lambda found: not found)
     federation.submit("late", [north], **study)
@@ -168,7 +175,13 @@ def test_one_approval_covers_a_study_until_the_hospital_ends_it(federation, star
         return found
 
     expected = {
-        "first": [(event, "ann", None) for event in ("study_approved", "approved", "study_ended", "withdrawn")],
+        "first": [
+            ("study_approved", "ann", None),
+            ("approved", "ann", None),
+            ("approved", "ann", first),
+            ("study_ended", "ann", None),
+            ("withdrawn", None, None),
+        ],
         "longer": [("approved", "ann", first), ("withdrawn", "ann", None)],
         "reseeded": [("approved", "ann", first), ("withdrawn", None, None)],
     }

@@ -16,6 +16,7 @@ from fedward_operator.api.policy import Budget
 from fedward_operator.api.statuses import conditions_of
 from fedward_operator.manifests import Manifest
 from fedward_protocol.datasets.cohort import KEY_FILE
+from fedward_protocol.datasets.held_out import CohortCounts
 from fedward_protocol.privacy.composition import JobLoss
 
 _SEND_LOG = (
@@ -117,6 +118,15 @@ def job_losses(namespace: str | None, dataset: str, same_patients: Sequence[str]
         spent={job: JobLoss(**loss) for job, loss in answer["spent"].items()},
         reserved={job: JobLoss(**loss) for job, loss in answer["reserved"].items()},
     )
+
+
+def cohort_counts(namespace: str | None, datasets: Sequence[str]) -> tuple[CohortCounts, ...]:
+    """Return the numbers of patients of each job that has read one of these datasets, the oldest first.
+
+    Raises:
+        ClusterError: The gateway cannot be asked, or is older than 0.10.
+    """
+    return tuple(CohortCounts(**each) for each in ask(namespace, "cohorts", *datasets))
 
 
 def cohort_key(namespace: str | None) -> bytes:

@@ -20,8 +20,7 @@ from fedward_operator.api.typed_dicts import SiteJobDict, StudyApprovalDict
 from fedward_operator.conditions import read_time
 from fedward_operator.manifests import Manifest
 from fedward_operator.site.decide import find_outcome
-from fedward_operator.site.studies import approved_study, outlasts_its_job, study_annotation
-from fedward_operator.site.study_terms import fields_outside
+from fedward_operator.site.studies import approved_study, outlasts_its_job, study_annotation, uncovered_fields
 from fedward_operator.site.views import SiteJobView, view_site_job
 
 
@@ -35,7 +34,7 @@ def approve_study(request: Request, digest: str, last_day: str, run: Kubectl = k
     """Approve a job and its study, and wait until the site's operator has accepted that.
 
     Raises:
-        ClusterError: The operator has not accepted it in time. One before version 0.9 never does.
+        ClusterError: The operator has not accepted it in time. One before version 0.10 never does.
     """
     namespace = request.found["metadata"]["namespace"]
     approve_job(request, run, study_annotation(digest, last_day))
@@ -85,7 +84,7 @@ def covering_jobs(found: Manifest, run: Kubectl = kubectl) -> list[str]:
             names.append(other.name)
             continue
         with suppress(ValueError):  # a job that cannot be read belongs to no further study
-            if other.uid == job.uid or study == job.status.get("coveredBy") or not fields_outside(job, other):
+            if other.uid == job.uid or study == job.status.get("coveredBy") or not uncovered_fields(job, other):
                 names.append(other.name)
     return names
 

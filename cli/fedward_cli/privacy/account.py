@@ -32,6 +32,7 @@ class Account:
         held_out: The privacy loss of a validation or test patient, given the noise on the scores.
         has_open_network: Whether a network policy lets pods with patient data reach more than the gateway.
         declares_patients: Whether the dataset declares the patient of every case; None if that is not known.
+        is_policy_known: Whether the site's policy was read. Otherwise `allowance` and `privacy` lack its rules.
     """
 
     plan: Plan
@@ -44,6 +45,7 @@ class Account:
     held_out: Loss | None
     has_open_network: bool = False
     declares_patients: bool | None = None
+    is_policy_known: bool = True
 
     @property
     def unit(self) -> str:
@@ -175,6 +177,7 @@ def account_of(
         held_out=held_out_loss(plan),
         has_open_network=has_open_network,
         declares_patients=declares_patients,
+        is_policy_known=policy is not None,
     )
 
 

@@ -87,8 +87,14 @@ def _recipients(account: Account) -> Iterator[str]:
     yield f"The study's central server (the hub) receives {listed}."
     if account.share in _SHARED:
         yield f"Of the dataset it also receives {_SHARED[account.share]}."
-    masked = ", but updates only summed over hospitals" if account.sends_updates and account.allowance.is_masked else ""
-    yield f"The hub's operator and the researcher can see these{masked}."
+    if not account.is_policy_known:
+        yield "It is not known here whether your policy also shares statistics of the dataset, or scores of subgroups."
+    if account.sends_updates and account.allowance.is_masked:
+        yield "The hub's operator and the researcher can see these, but updates only summed over hospitals."
+        yield "That holds only if the others are real and independent, and it is the hub that certifies them."
+        yield "A sum hardly hides a hospital that has most of the cases."
+    else:
+        yield "The hub's operator and the researcher can see these."
     if account.sends_updates:
         others = len(account.plan.sites) - 1
         hospitals = f" and {others} other hospital{'s' * (others > 1)}" if others else ""
@@ -127,7 +133,7 @@ def _worst_case(account: Account) -> Iterator[str]:
         yield "To put a name to it, they need other knowledge, such as that patient's scan."
     if account.sends_scores and account.held_out is None:
         yield "The scores also show exactly how many scored patients have each finding. Comparing two jobs can"
-        yield "therefore reveal the diagnosis of a patient who withdrew in between."
+        yield "therefore reveal the diagnosis of a patient who joined or withdrew in between."
         yield "Your policy can require noise in scores (maxEpsilon)."
     if account.share == "statistics":
         yield "The statistics are exact, and their changes can show a diagnosis."
@@ -174,13 +180,18 @@ def _noise(account: Account) -> Iterator[str]:
             yield "Random noise is added, but is not known to be enough to hide a single patient."
         else:
             yield "Random noise can hide single patients in what is sent, but this job has no such protection."
-        yield "So there is no limit (called ε, epsilon) on what can be learnt about a patient."
+        if account.is_policy_known or account.may_bypass_gateway:
+            yield "So there is no limit (called ε, epsilon) on what can be learnt about a patient."
+        else:
+            yield "It is not known here whether your policy adds noise."
+            yield "Without it, there is no limit (called ε, epsilon) on what can be learnt about a patient."
         return
     epsilon = max(loss.epsilon or math.inf for loss in losses)
     of_change = max(loss.of_change or math.inf for loss in losses)
     covered = ["updates"] if account.sends_updates and not _has_exposed_updates(account) else []
     covered += ["scores"] if account.sends_scores and not _has_exposed_scores(account) else []
-    yield f"Random noise limits what the {' and '.join(covered)} reveal. Nothing else has noise."
+    yield f"Random noise limits what the {' and '.join(covered)} reveal."
+    yield "Nothing else has noise." if account.is_policy_known else "The job adds no other noise."
     yield f"For this job alone, the limit is ε (epsilon) = {epsilon:.3g}; smaller is safer."
     yield f"Somebody who is 50 % sure of one {account.unit}'s diagnosis, or that it was this {account.unit} and not"
     yield f"another, can become {certainty(of_change)} sure, even if they know all other data."

@@ -18,6 +18,7 @@ from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
 from fedward_protocol.scores.estimates.mistakes import FEWEST_CLASSES
 
 _MISTAKES = "how often each class is taken for another"
+_UNKNOWN_GROUPS = "no noise; your smallest group is not known here"
 _EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "the GPU's load"}
 _SHARED = {
     "counts": "Number of cases in the dataset",
@@ -50,7 +51,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     """
     plan, allowance = account.plan, account.allowance
     counted = "cases or patients, as the foreign code counts them" if account.is_foreign else "patients"
-    groups = _groups(allowance.min_cases, counted)
+    groups = _groups(allowance.min_cases, counted) if account.is_policy_known else _UNKNOWN_GROUPS
     if account.sends_updates:
         rounds = plan.rounds.count
         how_often = _up_to(rounds, most_updates(plan))
@@ -72,6 +73,9 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     if account.share in _SHARED:
         protection = _groups(allowance.min_cases, "patients")
         yield Leaving(_SHARED[account.share], "daily, also without a job", protection)
+    if not account.is_policy_known:
+        what = "If your policy allows them: statistics of the dataset, scores of subgroups, speed, the place of a crash"
+        yield Leaving(what, "not known here", "not known here")
     held_out = "" if allowance.noise else ", validation"
     counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
     yield Leaving(
@@ -187,6 +191,8 @@ def _protection_of_updates(account: Account) -> str:
         parts.append("the hub can read your individual update")
     if plan.model.local:
         parts.append("some layers stay here")
+    if not account.is_policy_known:
+        parts.append("your own filters are not known here")
     return "; ".join(parts) if len(parts) > 1 or allowance.is_masked else f"no noise; {parts[0]}"
 
 

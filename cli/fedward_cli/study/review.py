@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
-from fedward_cli.study import budgets, coverage, demands, first_sheet, own_split
+from fedward_cli.study import budgets, coverage, demands, earlier_groups, first_sheet, own_split
 from fedward_cli.study.differences import JobChanges, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
@@ -108,7 +108,7 @@ def review(subject: Subject) -> Review:
         site=subject.site,
         state=subject.state,
         digest=subject.digest,
-        guarantee=claims.guarantee(account),
+        guarantee=_guarantee(subject, account),
         statement=first_sheet.statement(plan.study),
         facts=list(facts.items()),
         leaving=list(what_leaves(account)),
@@ -120,9 +120,21 @@ def review(subject: Subject) -> Review:
         for_patients=[("Data", _data(subject)), *first_sheet.for_patients(subject, account)],
         open_points=list(_open_points(subject, account, len(warnings))),
         purpose=_purpose(account),
-        coverage=coverage.rows(account, subject.study_until) if subject.study_until else (),
+        coverage=_coverage(subject, account),
         study_digest=subject.study_digest if subject.study_until else None,
     )
+
+
+def _guarantee(subject: Subject, account: Account) -> str:
+    if subject.policy is None and subject.digest:
+        return f"{claims.guarantee(account)} This leaves out your policy, which is not known here."
+    return claims.guarantee(account)
+
+
+def _coverage(subject: Subject, account: Account) -> Sequence[Row]:
+    if subject.study_until is None:
+        return ()
+    return coverage.rows(account, subject.study_until, has_terms_of_0_9=subject.has_terms_of_0_9)
 
 
 def _purpose(account: Account) -> str:
@@ -142,6 +154,12 @@ def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[
         yield "Your policy rejects this job, so it will not run."
     if account.may_bypass_gateway:
         yield "Ask your IT staff to close the network for this program, or to show that nothing can leave through it."
+    if subject.policy is None and subject.digest:
+        yield (
+            "Your policy could not be read, so this page lacks its rules and your counts. Ask your IT staff for the "
+            "right to list sitepolicies, and review the job again."
+        )
+    yield from earlier_groups.warnings(subject, account)
     if subject.study_until:
         yield from coverage.unlimited_noise(account)
     yield from _gaps_in_statement(subject.plan)
@@ -185,6 +203,8 @@ def _data(subject: Subject) -> str:
         is_files = subject.policy and (dataset := subject.policy.dataset(inspected.name)) and dataset.format == "files"
         text += f": {inspected.complete} {'files' if is_files else 'usable cases'}{patients}"
         text += f" on {inspected.inspected_at[:10]}" if inspected.inspected_at else ""
+    elif subject.policy is None:
+        text += ", whose size is not known here"
     else:
         text += ", which has not been counted"
     if commands := commands_of(plan):
@@ -251,7 +271,7 @@ def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -
     if subject.image and "@sha256:" not in subject.image:
         yield "The image is named without a digest, so its content can change after your approval."
     yield from demands.warnings(subject)
-    if account.allowance.min_cases <= 1:
+    if account.is_policy_known and account.allowance.min_cases <= 1:
         what = "count" if account.held_out else "score"
         yield f"No smallest group is set (privacy.minCases), so a single patient's {what} can leave."
     if plan.data.patient_pattern:

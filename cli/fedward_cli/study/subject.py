@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -30,9 +30,11 @@ from fedward_operator.api.typed_dicts import ConditionDict, SiteJobDict
 from fedward_operator.manifests import Manifest
 from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
+from fedward_operator.site.studies import outlasts_its_job
 from fedward_operator.site.study_terms import study_digest
 from fedward_operator.site.terms import enforced_policy, find_refusal
 from fedward_operator.site.views import view_site_job
+from fedward_protocol.datasets.held_out import CohortCounts
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.privacy.utility import can_be_estimated
@@ -61,6 +63,10 @@ class Subject:
         study_digest: The digest of the terms of the job's study; None for a job file.
         study_until: The last day of the approval, if the review is of the job's whole study.
         split: The number of patients in each split, if the data are on this machine and have been split.
+        has_terms_of_0_9: That approval was given on the sheet of version 0.9.
+        has_held_out_changed: The gateway has found that the job's held-out patients differ from its study's.
+        earlier_cohorts: The counts of the jobs that have read these patients; None if the gateway cannot be asked.
+        other_plans: The plans of the other jobs on this dataset that are approved or have started.
     """
 
     plan: Plan
@@ -86,6 +92,10 @@ class Subject:
     study_digest: str | None = None
     study_until: str | None = None
     split: SplitSizes | None = None
+    has_terms_of_0_9: bool = False
+    has_held_out_changed: bool = False
+    earlier_cohorts: tuple[CohortCounts, ...] | None = None
+    other_plans: tuple[Plan, ...] = ()
 
 
 def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
@@ -106,6 +116,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
     admitted = conditions.find(conditions_of(found), "Admitted") or {}
     job = view_site_job(cast(SiteJobDict, found))
     is_rejected = admitted.get("status") == "False" and find_refusal(job) is None
+    others = list(_others_on_dataset(found, run))
     spent, ledger_doubt = _read_spent(namespace, spec.dataset, policy)
     return Subject(
         plan=plan,
@@ -119,7 +130,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         inspected=inspected,
         spent=spent,
         ledger_doubt=ledger_doubt,
-        approved_before=tuple(_approved_before(found, run)),
+        approved_before=tuple(_approved_before(others)),
         open_network=isolated["message"] if isolated and isolated["status"] == "False" else None,
         is_network_unknown=isolated is None,
         pod_template=spec.pod_template,
@@ -128,6 +139,10 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         last_day=last_day_of(found),
         study_digest=study_digest(job),
         study_until=(job.status.get("approvedStudy") or {}).get("until"),
+        has_terms_of_0_9="approvedStudy" in job.status and not outlasts_its_job(job),
+        has_held_out_changed="heldOutChangedSince" in job.status,
+        earlier_cohorts=_read_cohorts(namespace, spec.dataset, policy) if spent else None,
+        other_plans=tuple(_plans_of_admitted(others)),
     )
 
 
@@ -144,7 +159,7 @@ def as_study(subject: Subject) -> Subject:
         raise InputError(f"--study: all jobs on {dataset} start without approval; set approval: manual in the policy")
     if subject.last_day is None or subject.last_day < datetime.now(UTC).date().isoformat():
         raise InputError(f"--study: a study needs a last day that lies ahead; set until for {dataset} in the policy")
-    return replace(subject, study_until=subject.last_day)
+    return replace(subject, study_until=subject.last_day, has_terms_of_0_9=False)
 
 
 def at_hospital(name: str, namespace: str | None) -> Subject:
@@ -240,6 +255,8 @@ def _state(found: Manifest, spec: SiteJobSpec, admitted: ConditionDict) -> str:
         return f"declined by {job.decliner}" + (f": {job.decline_reason}" if job.decline_reason else "")
     if find_refusal(job):
         return "declined before your site was restored"
+    if job.kept_from and (kept := job.status.get("approvedStudy")):
+        return f"deleted, but {kept['user']} has approved its study until {kept['until']}"
     if job.approver and job.approved == approval_digest(spec):
         study = job.status.get("approvedStudy")
         return f"approved by {job.approver}" + (f", with its study until {study['until']}" if study else "")
@@ -291,12 +308,33 @@ def _read_job_losses(namespace: str, dataset: str, policy: SitePolicySpec | None
         return None
 
 
-def _approved_before(found: Manifest, run: Kubectl) -> Iterator[SiteJobSpec]:
-    """Yield the specs of the other approved SiteJobs in the namespace that use the same dataset as `found`."""
+def _read_cohorts(namespace: str, dataset: str, policy: SitePolicySpec | None) -> tuple[CohortCounts, ...] | None:
+    same_patients = policy.same_patients(dataset) if policy else ()
+    try:
+        return gateway.cohort_counts(namespace, (dataset, *same_patients))
+    except ClusterError:
+        return None
+
+
+def _others_on_dataset(found: Manifest, run: Kubectl) -> Iterator[Manifest]:
     for other in read_site_jobs(found["metadata"]["namespace"], run):
-        status = status_of_site_job(other)
-        is_approved = "approval" in status and "coveredBy" not in status  # nobody has reviewed a covered job
         is_other = other["metadata"]["uid"] != found["metadata"]["uid"]
-        if is_approved and is_other and other["spec"]["dataset"] == found["spec"]["dataset"]:
+        if is_other and other["spec"]["dataset"] == found["spec"]["dataset"]:
+            yield other
+
+
+def _plans_of_admitted(jobs: Sequence[Manifest]) -> Iterator[Plan]:
+    for job in jobs:
+        status = status_of_site_job(job)
+        if "approval" in status or "startedAt" in status:
+            with suppress(ValueError):  # the plan of a later release
+                yield Plan.parse(job["spec"]["plan"].encode())
+
+
+def _approved_before(others: Sequence[Manifest]) -> Iterator[SiteJobSpec]:
+    """Yield the specs of the SiteJobs that a person has reviewed and approved."""
+    for other in others:
+        status = status_of_site_job(other)
+        if "approval" in status and "coveredBy" not in status:  # nobody has reviewed a covered job
             with suppress(ClusterError):
                 yield read_spec(other)

@@ -20,6 +20,7 @@ from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.cohort_search import Person
 from fedward_protocol.datasets.erasure import Cause, Selection, erased_record
+from fedward_protocol.datasets.held_out import CohortCounts, is_held_out_intact
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
 from fedward_protocol.stripped_copies import digests_of_copies
@@ -149,6 +150,31 @@ def losses_of(state: Path, dataset: str, same_patients: Sequence[str]) -> dict[s
     }
 
 
+def counts_of(state: Path, datasets: Collection[str]) -> list[CohortCounts]:
+    """Return the numbers of patients of each job that has read one of these datasets, the oldest first."""
+    store = CohortStore(state)
+    found = []
+    for record in store.records():
+        if record.dataset not in datasets:
+            continue
+        cohort = store.cohort(record.job.uid)
+        if not cohort.members:
+            continue
+        # An unused case without a fingerprint was unreadable, and an inspection does not count it either.
+        readable = [member for member in cohort.members if member.part != "unused" or member.image]
+        counts = CohortCounts(
+            job=f"{record.job.namespace}/{record.job.name}",
+            uid=record.job.uid,
+            patients=len({member.patient for member in readable}),
+            training=cohort.patients("training"),
+            validation=cohort.patients("validation"),
+            test=cohort.patients("test"),
+            is_intact=is_held_out_intact(cohort),
+        )
+        found.append(counts)
+    return found
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     """Answer one question as JSON on standard output, and return the exit code."""
     parser = argparse.ArgumentParser(prog="fedward_node.gateway.records", description=__doc__)
@@ -173,6 +199,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     losses = questions.add_parser("losses", help="what each job has spent and reserved of the patients' budget")
     losses.add_argument("dataset")
     losses.add_argument("same_patients", nargs="*", help="the datasets that share its budgets")
+    cohorts = questions.add_parser("cohorts", help="how many patients each job has had in each split")
+    cohorts.add_argument("datasets", nargs="+")
     chosen = parser.parse_args(arguments)
     if chosen.question == "patient":
         json.dump(uses_of(chosen.state, chosen.pseudonym, _read_query()), sys.stdout)
@@ -194,6 +222,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         facts = erased_record(chosen.dataset, Cause.REQUEST) | {"by": chosen.by}
         PendingRecords(chosen.state).append("erased", facts)
         json.dump(facts, sys.stdout)
+    elif chosen.question == "cohorts":
+        json.dump([asdict(each) for each in counts_of(chosen.state, chosen.datasets)], sys.stdout)
     elif doubt := Policies(chosen.state).doubt_about({chosen.dataset, *chosen.same_patients}):
         sys.stderr.write(f"{doubt}\n")
         return 1

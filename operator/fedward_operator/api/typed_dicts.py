@@ -251,6 +251,7 @@ class SiteJobStatusDict(TypedDict, total=False):
     approval: ApprovalDict
     approvedStudy: StudyApprovalDict
     coveredBy: StudyApprovalDict
+    heldOutChangedSince: str
     acceptedNetworkPolicies: list[str]
     offeredUntil: str
     startedAt: str

@@ -87,7 +87,7 @@ class SiteJobReconciler:
         self._kept_studies = KeptStudies(client, caches, settings.namespace)
         self._last_places: dict[str, Place] = {}
         self._last_occupants: set[str] = set()
-        self._last_studies: list[StudyApprovalDict] = []
+        self._last_studies: list[tuple[StudyApprovalDict, str, bool]] = []
 
     def policy(self) -> SitePolicySpec | None:
         found = self._caches.policies.values()
@@ -226,9 +226,14 @@ class SiteJobReconciler:
             await self._client.patch(kinds.SITE_JOB, self._settings.namespace, job.name, changes)
 
     def _queue_after_change_of_studies(self) -> None:
-        """Schedule a reconciliation of all jobs if the approval of a study has begun or ended."""
+        """Schedule a reconciliation of all jobs if the approval of a study has begun, changed or ended."""
         jobs = sorted(self._caches.site_jobs.values(), key=lambda job: job.name)
-        current = [study for job in jobs if not job.deleting and (study := job.status.get("approvedStudy"))]
+        current = []
+        for job in jobs:
+            if not job.deleting and (study := job.status.get("approvedStudy")):
+                # `studies.uncovered_fields` also depends on the annotation and on the job's completion.
+                is_completed = conditions.holds(job.status.get("conditions") or (), "Completed")
+                current.append((study, job.approved_study, is_completed))
         if current != self._last_studies:
             self._last_studies = current
             self._caches.queue_all()

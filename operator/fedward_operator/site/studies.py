@@ -7,7 +7,7 @@ deletes the covering job, `kept_studies` keeps the approval.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, time
 
@@ -21,6 +21,7 @@ from fedward_operator.site.study_terms import fields_outside, study_digest
 from fedward_operator.site.terms import find_refusal
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.job_token import StudyScope
+from fedward_protocol.plan import Filter
 
 _MOST_NAMED_FIELDS = 6
 _LASTING = "/lasting"
@@ -125,6 +126,21 @@ def explain_outside(
     return f"it differs from the approved study of {study['job']} in {named}{hint}"
 
 
+def uncovered_fields(job: SiteJobView, approved: SiteJobView, required_filters: Sequence[Filter] = ()) -> list[str]:
+    """Return the fields that put a job outside an approved study, on the terms of the sheet that was signed.
+
+    Raises:
+        ValueError: This release cannot read one of the jobs.
+    """
+    if outlasts_its_job(approved):
+        return fields_outside(job, approved, required_filters)
+    outside = fields_outside(job, approved, required_filters, may_protect_more=False)
+    if conditions.holds(approved.status.get("conditions") or (), "Completed"):
+        # Automatic jobs have set this since 0.10. It moves nobody once the approved job has fixed the split.
+        return [name for name in outside if name != "data.fitSplit"]
+    return outside
+
+
 def _compared(
     job: SiteJobView, jobs: Iterable[SiteJobView], policy: SitePolicySpec | None, now: datetime
 ) -> Iterator[tuple[StudyApprovalDict, list[str]]]:
@@ -139,7 +155,7 @@ def _compared(
         if recorded == approved_study(other, now):
             filters = policy.for_dataset(other.spec["dataset"]).privacy.required_filters if policy else ()
             with suppress(ValueError):  # admission rejects a job that cannot be read
-                yield recorded, fields_outside(job, other, filters)
+                yield recorded, uncovered_fields(job, other, filters)
 
 
 def _has_own_approval(job: SiteJobView, spec: SiteJobSpec) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 from fedward_protocol.datasets.cohort import Cohort, Member, Part, pseudonym
@@ -31,6 +32,25 @@ class DrawnCase(Protocol):
     def is_held_out(self) -> bool: ...
     @property
     def drawn_with(self) -> str | None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class CohortCounts:
+    """The numbers of patients in a job's cohort, for the hospital's review of a later job.
+
+    Attributes:
+        job: The job's namespace and name.
+        patients: All patients whom the job found, including those whom it did not use.
+        is_intact: No held-out case has left or changed since the cohort was fixed.
+    """
+
+    job: str
+    uid: str
+    patients: int
+    training: int
+    validation: int
+    test: int
+    is_intact: bool = True
 
 
 def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes, *, is_external: bool) -> list[Part]:
@@ -88,9 +108,10 @@ def has_other_content(cohort: Cohort, first: Cohort) -> bool:
     before = {(member.case, member.patient): member for member in _held_out(first)}
     for member in _held_out(cohort):
         earlier = before.get((member.case, member.patient), member)
-        for now, then in ((member.image, earlier.image), (member.label, earlier.label)):
-            if now and then and now != then:
-                return True
+        if not (member.image and earlier.image):
+            continue
+        if (member.image, member.label) != (earlier.image, earlier.label):
+            return True
     return False
 
 

@@ -331,6 +331,10 @@ spec:
                     type: string
                     description: Last day (UTC) of the approval
                     maxLength: 10
+              heldOutChangedSince:
+                type: string
+                description: Studies approved up to this time have other held-out patients; stays at the hospital
+                pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               acceptedNetworkPolicies:
                 type: array
                 description: Those under which a researcher's code is approved; stays at the hospital

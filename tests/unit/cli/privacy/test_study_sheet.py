@@ -1,5 +1,7 @@
 """The sheet on which a hospital approves a whole study."""
 
+from dataclasses import replace
+
 import pytest
 from tests.unit.cli.privacy.test_first_sheet import private
 from tests.unit.cli.privacy.test_review import JOB, NOISE, script, subject
@@ -10,6 +12,9 @@ from fedward_cli.study.audit_summary import Summary
 from fedward_cli.study.pages import as_html, as_text, first_sheet_as_text
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import as_study
+from fedward_operator.api.policy import InspectedDataset
+from fedward_protocol.datasets.held_out import CohortCounts
+from fedward_protocol.plan import Data, JobIdentity
 
 
 def job(plan=None, last_day="2999-12-31", approval="manual", **privacy):
@@ -80,3 +85,53 @@ def test_the_exported_audit_log_states_each_decision_on_a_study(event, facts):
     (found,) = Summary([{"time": "2026-03-04T12:00:00Z", "event": event, "facts": JOB | facts}]).jobs
     ((_, sentence),) = found.history
     assert all(each in sentence for each in facts.values())
+
+
+@pytest.mark.parametrize("denial", ["no smallest group", "has not been counted", "without limit", "nothing else has"])
+def test_a_rule_of_an_unknown_policy_is_not_shown_as_absent(denial):
+    def sheet(reviewed):
+        return " ".join(as_text(review(as_study(reviewed))).lower().split())
+
+    known = job(private(1))
+    assert denial in sheet(known)
+    assert denial not in sheet(replace(known, policy=None))
+
+
+def test_the_signer_reads_which_right_is_missing():
+    assert "sitepolicies" in first_sheet_as_text(review(replace(job(), policy=None)))
+
+
+@pytest.mark.parametrize(
+    ("then", "patients", "data", "is_warned"),
+    [
+        ((30, 10, 10), 50, {}, False),
+        ((30, 10, 10), 51, {}, True),
+        ((30, 10, 10), 49, {}, True),
+        ((30, 10, 10), 50, {"test_fraction": 0.22}, True),
+        ((30, 10, 10), 50, {"test_fraction": 0.3}, False),
+        ((30, 10, 10), 50, {"test_fraction": 0.22, "split_seed": 1}, False),
+        ((9, 3, 3), 15, {}, False),
+        ((9, 3, 3), 15, {"fit_split": True}, True),
+    ],
+)
+def test_the_signer_reads_if_a_held_out_group_can_differ_by_a_few_patients(then, patients, data, is_warned):
+    earlier = JobIdentity(namespace="research", name="earlier", uid="uid-of-earlier")
+    reviewed = replace(
+        job(plan_for(data=Data(dataset="brats", **{"test_fraction": 0.2} | data)), minCases=5),
+        inspected=InspectedDataset(name="brats", basis="0" * 32, patients=patients),
+        earlier_cohorts=(CohortCounts("research/earlier", earlier.uid, sum(then), *then),),
+        other_plans=(plan_for(job=earlier),),
+    )
+    assert any("research/earlier" in each for each in review(reviewed).open_points) == is_warned
+
+
+@pytest.mark.parametrize(("cohorts", "is_unknown"), [(None, True), ((), False)])
+def test_earlier_groups_are_unknown_without_the_gateway(cohorts, is_unknown):
+    points = review(replace(job(minCases=5), earlier_cohorts=cohorts)).open_points
+    assert any("pods/exec" in each for each in points) == is_unknown
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_the_signer_reads_why_the_hospital_is_asked_again(has_changed):
+    points = review(replace(job(), has_held_out_changed=has_changed)).open_points
+    assert any("withdrawn" in each for each in points) == has_changed

@@ -4,6 +4,7 @@ import hashlib
 import itertools
 import shutil
 from dataclasses import asdict, replace
+from datetime import UTC, datetime
 
 import pytest
 from tests.loading import load
@@ -13,10 +14,12 @@ from tests.unit.node.factories import FEDERATION, SITE, make_plan, refusal_of
 from fedward.job_file import Job
 from fedward.splits import divide
 from fedward_imaging.survey import survey
+from fedward_node.gateway.records import counts_of
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.session import GatewayClient
 from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, Member
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
+from fedward_protocol.job_token import StudyScope
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Data, JobIdentity
 from fedward_protocol.reasons import Reason, RefusedError
@@ -341,3 +344,21 @@ async def test_the_slices_of_one_test_patient_do_not_pass_for_enough_patients(si
     sent = (await hub.receive("evaluation")).metrics
     call.cancel()
     assert {name: (mean.sum, mean.count) for name, mean in sent.items()} == {"dice": (pytest.approx(7), 10)}
+
+
+@pytest.mark.heavy
+async def test_a_studys_jobs_hold_out_the_same_scans_until_a_patient_withdraws(site, data, start):
+    study = StudyScope(job=site.plan.job.uid, since=datetime.now(UTC))
+    second, third = (JobIdentity(namespace="research", name=name, uid=f"uid-of-{name}") for name in ("second", "third"))
+    first = await start(1)  # without the study in its token, as with release 0.9
+    nnunet(data, NAMES[15:])
+    assert await start(1, job=second, study=study) == first | {"training": first["training"] + NAMES[15:]}
+    counts = counts_of(site.folder / "gateway", ["brats"])
+    assert [(each.patients, each.test) for each in counts] == [(15, 3), (25, 3)]
+
+    (data / "opt-out.txt").write_text(first["test"][0])
+    for job in (third, second):
+        with pytest.raises(RefusedError) as refused:
+            await start(1, job=job, study=study)
+        assert refused.value.reason is Reason.HELD_OUT_CHANGED
+    assert site.audit.of("cohort")[-1]["left"] == 1

@@ -1,15 +1,19 @@
 """The approval of a study begins with a person's decision, and the hub can neither make nor prolong it."""
 
+import base64
+import copy
+import json
 from datetime import timedelta
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, plan_for, resource, site_job, stored
+from tests.unit.operator.site.conftest import NOW, SETTINGS, VERSIONS, Api, plan_for, resource, site_job, stored
 from tests.unit.operator.site.test_terms import Gateway, offering
 
+from fedward_node.trainer.main import EXIT_NEEDS_APPROVAL
 from fedward_operator import conditions, naming
 from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.kube.kinds import SITE_JOB
+from fedward_operator.kube.kinds import JOB, SECRET, SITE_JOB
 from fedward_operator.site.admission import approval_digest
 from fedward_operator.site.audit import AuditTrail
 from fedward_operator.site.cache import SiteCaches
@@ -18,7 +22,7 @@ from fedward_operator.site.reconciler import SiteJobReconciler
 from fedward_operator.site.studies import study_annotation
 from fedward_operator.site.study_terms import study_digest
 from fedward_operator.site.views import view_site_job
-from fedward_protocol.plan import JobIdentity, Rounds
+from fedward_protocol.plan import Data, JobIdentity, Rounds
 
 RUNS, WAITS = "PolicyAllows", "ApprovalPending"
 NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 1}
@@ -33,7 +37,7 @@ class Hospital(Api):
         self.gateway = Gateway()
         self.trail = AuditTrail(self.gateway.send, lambda: self.now)
         self.caches = SiteCaches(self.changed, lambda _: None, lambda _: None)
-        rules = offering({"allowedImages": ["own"]}, approval="manual", until="2030-01-01")
+        rules = offering({"allowedImages": ["own"], "concurrency": 4}, approval="manual", until="2030-01-01")
         self.caches.policies.put(resource("policy", rules))
         clock = iter(range(0, 10**6, 100)).__next__
         writer = conditions.StatusWriter(self, SITE_JOB, self.caches.site_jobs, lambda: False, clock)
@@ -51,8 +55,38 @@ class Hospital(Api):
     async def apply_status(self, kind, about, status):
         self.store(about["name"], status=status)
 
+    async def apply(self, kind, manifest, **options):
+        if kind is not SITE_JOB:
+            return await super().apply(kind, manifest, **options)
+        self.store(manifest["metadata"]["name"], **manifest)
+        return self.jobs[manifest["metadata"]["name"]]
+
+    async def delete(self, kind, namespace, name, uid=None):
+        if kind is SITE_JOB:
+            self.remove(name)
+            del self.jobs[name]
+
+    async def delete_at_hub(self, name):
+        await Mirror(Api(), self, self.caches, SETTINGS).reconcile(name)
+
+    def kept(self):
+        return [job.name for job in self.caches.site_jobs.values() if job.kept_from]
+
+    async def study_in_token(self, name):
+        secret = await self.find(SECRET, "fedward", naming.job_token(name))
+        token = json.loads(json.loads(base64.b64decode(secret["data"]["job-token"]))["token"])
+        return token.get("study")
+
+    async def refuse_held_out(self, name):
+        """End a job's trainer as a refusal of its held-out patients does."""
+        trainer = await self.find(JOB, "fedward", naming.trainer_job(name, 1))
+        message = f"Container trainer failed with exit code {EXIT_NEEDS_APPROVAL} matching FailJob rule at index 0"
+        failed = {"type": "Failed", "status": "True", "reason": "PodFailurePolicy", "message": message}
+        self.caches.trainers.put(stored(trainer | {"status": {"conditions": [failed]}}))
+
     async def patch(self, kind, namespace, name, changes):
         self.annotate(name, changes["metadata"]["annotations"])
+        return self.jobs[name]
 
     def annotate(self, name, changes):
         metadata = self.jobs[name]["metadata"]
@@ -61,7 +95,8 @@ class Hospital(Api):
 
     def submit(self, name, namespace="research", image=None, **settings):
         job = {"namespace": namespace, "name": name, "uid": f"uid-of-{name}"}
-        self.store(name, **resource(name, site_job(plan_for(job=JobIdentity(**job), **settings), job=job, image=image)))
+        spec = site_job(plan_for(job=JobIdentity(**job), **settings), job=job, image=image)
+        self.store(name, **resource(name, spec, uid=f"uid-{next(VERSIONS)}"))
 
     def approve(self, name, until=None):
         digest = approval_digest(SiteJobSpec.model_validate(self.jobs[name]["spec"]))
@@ -202,3 +237,95 @@ async def test_an_approval_that_is_written_at_the_hub_does_not_reach_the_hospita
     await Mirror(Api(), Api(), caches, SETTINGS).reconcile("first")
     (copy,) = caches.site_jobs.values()
     assert (copy.approved_study, copy.approver, copy.status) == ("", "", {})
+
+
+async def test_an_approval_outlasts_its_job_and_covers_a_job_of_the_same_name(hospital):
+    study = await hospital.study_in_token("first")
+    assert study["job"] == "uid-of-first"
+    await hospital.delete_at_hub("first")
+    await hospital.delete_at_hub(*hospital.kept())
+    hospital.submit("first")
+    hospital.submit("third")
+    assert [await hospital.verdict(name) for name in ("first", "second", "third")] == [RUNS] * 3
+    assert await hospital.study_in_token("third") == study
+    assert [each.event for each in hospital.gateway.events if each.event != "approved"] == ["study_approved"]
+
+
+@pytest.mark.parametrize(
+    ("end", "by"),
+    [
+        (lambda hospital: hospital.annotate(*hospital.kept(), {naming.DECLINER: "bob"}), "bob"),
+        (lambda hospital: hospital.pass_days(1.51), None),
+    ],
+    ids=["declined", "over"],
+)
+async def test_the_approval_of_a_deleted_job_ends_and_leaves_nothing_behind(hospital, end, by):
+    await hospital.delete_at_hub("first")
+    assert await hospital.verdict("second") == RUNS
+    end(hospital)
+    assert await hospital.verdict("second") == WAITS
+    assert hospital.records("first")["study_ended"]["by"] == by
+    assert hospital.kept() == []
+
+
+async def test_deleting_a_job_just_after_its_refusal_keeps_no_approval(hospital):
+    hospital.annotate("first", {naming.DECLINER: "bob"})
+    await hospital.delete_at_hub("first")
+    assert await hospital.verdict("second") == WAITS
+
+
+ANNOTATION_OF_0_9 = "4e7f0fa317b818fca9743e66a1225eb38fb177e7d16a8d26ac9e92aaed6d3c36/2026-03-05"
+"""What `fedward approve first --study` of release 0.9.0 writes."""
+
+
+async def test_an_approval_of_0_9_covers_its_jobs_and_ends_with_the_approved_one(hospital):
+    hospital.annotate("first", {naming.APPROVED_STUDY: ANNOTATION_OF_0_9})
+    hospital.submit("third")
+    assert await hospital.verdict("third") == RUNS
+    assert (await hospital.study_in_token("third"))["job"] == "uid-of-first"
+    await hospital.delete_at_hub("first")
+    assert await hospital.verdict("third") == WAITS
+
+
+async def test_an_approval_of_0_9_covers_no_other_protection(hospital):
+    hospital.submit("stronger", privacy={"filters": [NOISE]})
+    assert await hospital.verdict("stronger") == RUNS
+    hospital.annotate("first", {naming.APPROVED_STUDY: ANNOTATION_OF_0_9})
+    assert await hospital.verdict("stronger") == WAITS
+
+
+async def test_an_approval_of_0_9_covers_a_fitted_split_once_its_patients_are_fixed(hospital):
+    hospital.annotate("first", {naming.APPROVED_STUDY: ANNOTATION_OF_0_9})
+    hospital.submit("fitted", data=Data(dataset="brats", fit_split=True))
+    assert await hospital.verdict("fitted") == WAITS
+    status = copy.deepcopy(hospital.jobs["first"]["status"])
+    conditions.find(status["conditions"], "Completed").update(status="True", reason="Completed")
+    hospital.store("first", status=status)
+    assert await hospital.verdict("fitted") == RUNS
+
+
+@pytest.mark.parametrize("name", ["first", "second"])
+async def test_other_held_out_patients_need_a_new_approval_and_the_hub_reads_no_cause(hospital, name):
+    before = await hospital.study_in_token(name)
+    await hospital.refuse_held_out(name)
+    assert await hospital.verdict(name) == WAITS
+    assert hospital.jobs[name]["status"]["state"] == "Waiting"
+    assert "held" not in str(status_for_hub(hospital.jobs[name]["status"], 1)).lower()
+
+    hospital.pass_days(0.1)
+    hospital.approve(name, until="2026-03-05")
+    assert await hospital.verdict(name) == RUNS
+    hospital.submit("third")
+    assert await hospital.verdict("third") == RUNS
+    renewed = await hospital.study_in_token("third")
+    assert renewed == await hospital.study_in_token(name)
+    assert renewed["since"] > before["since"]
+    assert renewed["acceptsChanges"]
+
+
+async def test_a_job_that_is_approved_by_itself_is_free_of_the_studys_patients(hospital):
+    await hospital.refuse_held_out("second")
+    assert await hospital.verdict("second") == WAITS
+    hospital.approve("second")
+    assert await hospital.verdict("second") == RUNS
+    assert await hospital.study_in_token("second") is None

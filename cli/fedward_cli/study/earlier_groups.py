@@ -1,0 +1,85 @@
+"""Warn if a job's validation or test patients can differ from an earlier job's by fewer than `minCases`.
+
+A job draws its patients only when it starts, and a review reads no patient's name. So this compares counts and
+settings, and says "can" where the gateway has not found a difference.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedward_cli.privacy.account import Account
+from fedward_cli.study.subject import Subject
+from fedward_protocol.datasets.held_out import CohortCounts
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
+from fedward_protocol.plan import Plan
+
+_RISK = "Subtracting the scores of two such jobs can reveal a single patient's score or diagnosis."
+
+
+def warnings(subject: Subject, account: Account) -> Iterator[str]:
+    """Yield at most one warning, about the latest earlier job whose scores could be subtracted from this job's."""
+    has_exact_scores = account.sends_scores and not account.protects_held_out
+    if subject.has_held_out_changed:
+        reason = (
+            "An earlier approval of this study does not cover the job, because its validation or test patients have "
+            "changed. For example, one has withdrawn, is missing, or has another scan or label."
+        )
+        yield f"{reason} They can differ by fewer patients than minCases. {_RISK}" if has_exact_scores else reason
+        return
+    if not has_exact_scores:
+        return
+
+    min_cases = account.allowance.min_cases
+    if account.is_policy_known and min_cases <= 1:
+        return  # another warning says that a single patient's score can leave anyway
+    patients = subject.inspected.patients if subject.inspected else None
+    if subject.earlier_cohorts is None or patients is None:
+        # At a hospital, only the gateway has a record of the jobs that were deleted.
+        may_have_deleted_jobs = subject.digest is not None and subject.earlier_cohorts is None
+        if subject.earlier_cohorts or may_have_deleted_jobs:
+            yield (
+                "It is not known here whether this job's validation or test patients differ from another job's by "
+                "fewer than minCases. That needs a counted dataset, and the right to ask the gateway (pods/exec). "
+                f"{_RISK}"
+            )
+        return
+    for earlier in reversed(subject.earlier_cohorts):
+        if cause := _cause_of_small_difference(subject, earlier, patients, min_cases):
+            yield (
+                f"This job's validation or test patients can differ from those of {earlier.job} by fewer than "
+                f"{min_cases} (minCases), because {cause}. {_RISK}"
+            )
+            return
+
+
+def _cause_of_small_difference(subject: Subject, earlier: CohortCounts, patients: int, min_cases: int) -> str | None:
+    plan = subject.plan
+    if earlier.uid == plan.job.uid:
+        return None
+    if earlier.is_intact and not (earlier.validation or earlier.test):
+        return None  # that job has scored nobody
+    if not earlier.is_intact:
+        return "some of that job's have withdrawn or changed"
+    if earlier.patients != patients:
+        tests_everybody = plan.is_external(subject.site) and earlier.test == earlier.patients
+        if tests_everybody and abs(patients - earlier.patients) >= min_cases:
+            return None
+        # However many have joined, a drawn or declared split may hold out only a few of them.
+        return f"that job found {earlier.patients} patients, and the dataset now has {patients}"
+
+    before = SplitSizes(earlier.training, earlier.validation, earlier.test)
+    earlier_plan = next((each for each in subject.other_plans if each.job.uid == earlier.uid), None)
+    if earlier_plan and _are_drawn_apart(plan, earlier_plan):
+        return None
+    now = SplitSizes(0, 0, patients) if plan.is_external(subject.site) else split_sizes(patients, plan.data, min_cases)
+    for part, then, size in (("validation", before.validation, now.validation), ("test", before.test, now.test)):
+        if size >= min_cases and is_small_group(abs(size - then), min_cases):
+            return f"that job had {then} {part} patients, and this one draws {size} unless the dataset declares a split"
+    return None
+
+
+def _are_drawn_apart(plan: Plan, other: Plan) -> bool:
+    """Return whether two jobs shuffle the patients differently, so that groups of similar size are still unlike."""
+    return plan.split_seed != other.split_seed or plan.data.fold != other.data.fold
