@@ -50,6 +50,7 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_cli.jobs.plan": "fedward_cli.local.plan",
     "fedward_cli.local.folder": ("fedward_cli.folders.run", "fedward_cli.local.attempts"),
     "fedward_cli.local.monai_bundle": "fedward_cli.folders.monai_bundle",
+    "fedward_cli.local.near_copies": "fedward_cli.local.overlap_warnings",
     "fedward_cli.local.observe": "fedward_cli.observation.observe",
     "fedward_cli.local.outcome": "fedward_cli.observation.outcome",
     "fedward_cli.machine": "fedward_cli.jobs.machine",
@@ -191,6 +192,8 @@ The entry of a package also covers those of its modules that have no entry of th
 """
 
 RENAMED: dict[str, str] = {
+    "fedward_cli.folders.trained_model.sites_that_trained": "fedward_cli.folders.model_history.sites_that_trained",
+    "fedward_cli.local.cohorts.scored_after_training": "fedward_cli.local.overlap_warnings.scored_after_training",
     "fedward_imaging.survey.drawings.blank_slices": "fedward_imaging.damage.missing_slices.blank_slices",
     "fedward_autoconfig.classification.configure_classification": (
         "fedward_autoconfig.classification.rules.configure_classification"

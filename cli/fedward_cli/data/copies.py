@@ -43,11 +43,13 @@ class Snapshot(Origin):
         copied_at: the Unix time at which reading began.
         digest: that of all files of the source; empty if they are too large.
         relative_source: the path from the site to the source, which stays valid if both are moved together.
+        is_random: the patients were dealt to the sites at random, and not by a column such as their hospital.
     """
 
     copied_at: float | None = None
     digest: str = ""
     relative_source: str = ""
+    is_random: bool = False
 
 
 def take_snapshot(source: Path, out: Path) -> Snapshot:
@@ -113,6 +115,15 @@ def sources_of(folders: Iterable[Path]) -> set[Path]:
         InputError: the mark of a copy is damaged.
     """
     return {Path(origin.source) for origin in _origins(folders)}
+
+
+def is_random_part(folder: Path) -> bool:
+    """Return whether `data split` has drawn a folder's patients at random.
+
+    Raises:
+        InputError: the mark of the copy is damaged.
+    """
+    return any(origin.is_random for origin in _origins_of(folder))
 
 
 def changed_sources(folders: Iterable[Path], out: Path) -> list[Problem]:

@@ -126,7 +126,7 @@ def split_dataset(
     check_copies([source])
     remove_remnants(out)
     check_empty(out)
-    snapshot = take_snapshot(source, out)
+    snapshot = take_snapshot(source, out).model_copy(update={"is_random": by is None or skew is not None})
     try:
         dataset = _open_with_test_cases(source, Selection.for_check(data, targets=wanted_targets(targets)))
         folder = dataset.folder

@@ -142,17 +142,6 @@ def lineage_of(weights: Path) -> tuple[Ancestor, ...]:
     return lineage
 
 
-def sites_that_trained(weights: Path) -> dict[str, Path | None]:
-    """Return the sites that are known to have trained the model in a weights file.
-
-    Each site maps to its data folder if the run was local, and otherwise to None.
-    """
-    folders: dict[str, Path] = {}
-    for run in runs_behind(weights):
-        folders = data_folders_of(run) | folders
-    return {site: folders.get(site) for ancestor in lineage_of(weights) for site in ancestor.sites}
-
-
 def has_cohorts(weights: Path) -> bool:
     """Return whether a weights file belongs to a local run that has recorded which patients it used."""
     run = run_of(weights)

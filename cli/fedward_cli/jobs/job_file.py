@@ -408,15 +408,16 @@ def _check_external_sites(loaded: JobFile) -> None:
     external = loaded.job.spec.evaluation.external_sites
     if loaded.weights is None or not external:
         return
-    from fedward_cli.folders.trained_model import sites_that_trained
+    from fedward_cli.folders.model_history import ModelHistory, sites_that_trained
 
     earlier = sites_that_trained(loaded.weights)
     trained_by = set(earlier)
+    folders = ModelHistory.of(loaded.weights).folders()
     hints = []
     for site in external:
         with suppress(InputError):  # a job for a cluster has no folders
             folder = loaded.data_folder(site)
-            if folder in earlier.values():
+            if folder in folders:
                 trained_by.add(site)
             elif site in earlier:
                 hints.append(f"if {site} has only other patients now, give it another name: {site}-new={folder}")

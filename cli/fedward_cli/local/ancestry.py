@@ -6,21 +6,20 @@ of earlier jobs. A local run has new gateways, so the cohorts are copied from th
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.model_history import with_pooled_folders
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.local.cohorts import earlier_runs, key_file
 from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, key_id
 from fedward_protocol.datasets.enrolment import EarlierCases
-from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.plan import Plan
-from fedward_protocol.reasons import RefusedError
 
 _OTHER_DATA = "another folder"
 """A placeholder dataset name, which makes a gateway match patients by their scans and not by their names."""
@@ -41,7 +40,7 @@ def adopt_cohorts(folder: Folder, plan: Plan) -> None:
             continue
         # The oldest run comes last, so that its own cohort replaces a later run's copy.
         for run in earlier_runs(folder):
-            with suppress(InputError, OSError, ValueError):  # `scored_after_training` checks the resulting split
+            with suppress(InputError, OSError, ValueError):  # `overlap` checks the resulting split
                 for record, cohort in _cohorts_in(run, site, data, plan.data.dataset):
                     if record.job.uid in ancestors and cohort.key == key:
                         store.write_cohort(record.job.uid, cohort)
@@ -75,14 +74,9 @@ def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
 
 
 def _cohorts_in(run: Folder, site: str, data: Path, dataset: str) -> Iterator[tuple[CohortRecord, Cohort]]:
-    """Yield the records and cohorts of one site of an earlier run, ready to be stored in a new run.
-
-    The site is found by its data folder `data`, or else by a pool of that folder, or else by its name.
-    """
+    """Yield the records and cohorts of one site of an earlier run, ready to be stored in a new run."""
     folders = data_folders_of(run)
-    if folders.get(site) != data:
-        pool = next((name for name, path in folders.items() if _is_pool_of(path, data)), site)
-        site = next((name for name, path in folders.items() if path == data), pool)
+    site = _site_with(folders, site, data)
     store = CohortStore(run.gateway(site))
     for record in store.records():
         cohort = store.cohort(record.job.uid)
@@ -91,11 +85,19 @@ def _cohorts_in(run: Folder, site: str, data: Path, dataset: str) -> Iterator[tu
         yield adopted, replace(cohort, members=tuple(replace(each, label="") for each in cohort.members))
 
 
-def _is_pool_of(folder: Path, data: Path) -> bool:
-    try:
-        return data in pooled_folders(folder).values()
-    except RefusedError:
-        return False
+def _site_with(folders: Mapping[str, Path], site: str, data: Path) -> str:
+    """Return which of an earlier run's sites stands for today's `site` with the folder `data`."""
+    if folders.get(site) == data:
+        return site
+    for name, folder in folders.items():
+        if folder == data:
+            # The site has been renamed.
+            return name
+    for name, folder in folders.items():
+        if data in with_pooled_folders(folder):
+            return name
+    # The data may have moved, and their scans are still recognised.
+    return site
 
 
 def _without_fingerprints(cohort: Cohort) -> Cohort:

@@ -11,13 +11,11 @@ import secrets
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.trained_model import data_folders_of, runs_behind
+from fedward_cli.folders.trained_model import runs_behind
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED
-from fedward_protocol.advice import Advice
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, key_id, pseudonym
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, pseudonym
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
@@ -52,42 +50,8 @@ def cohort_variables(folder: Folder) -> dict[str, str]:
 def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
     """Yield a problem for each way in which a site's data have changed since the run began."""
     for site in plan.sites:
-        for note in _cohort(folder, site).notes():
+        for note in cohort_of(folder, site).notes():
             yield Problem.of(DATA_CHANGED, note, site=site)
-
-
-def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
-    """Yield a warning for each validation or test split with patients on whom a local run trained `model.initial`."""
-    if not any(_cohort(folder, site).members for site in plan.sites):
-        return  # the program divides its cases itself
-    scans: set[str] = set()
-    names: set[tuple[Path, str]] = set()
-    for run in earlier_runs(folder):
-        try:
-            for data, member in _training_cases(run, key_id(key_file(folder).read_bytes())):
-                scans.add(member.image)
-                # In another data folder the same name is another patient, but the same scan is not.
-                names.add((data, member.patient))
-        except (InputError, OSError, ValueError):
-            detail = (
-                "a run that trained model.initial has no comparable record of its patients, so it is not known whether "
-                "the scored patients have trained the model"
-            )
-            yield Problem(reason=SCORED_AFTER_TRAINING, detail=detail)
-    scans.discard("")
-    folders = data_folders_of(folder)
-    for site in plan.sites:
-        cohort = _cohort(folder, site)
-        present = [each for each in cohort.members if not each.has_left]
-        learnt = [each for each in present if each.image in scans or (folders.get(site), each.patient) in names]
-        for part in ("validation", "test"):
-            if patients := {each.patient for each in learnt if each.part == part}:
-                advice = Advice(
-                    f"the model of model.initial was trained on {len(patients)} of the {cohort.patients(part)} {part} "
-                    f"patients at {site}, judging by their scans or names, so their scores are too good",
-                    "score it on other patients, or train without model.initial",
-                )
-                yield Problem.of(SCORED_AFTER_TRAINING, advice)
 
 
 def members_by_name(run: Folder, cases: Iterable[tuple[str, str]]) -> dict[tuple[str, str], Member]:
@@ -96,26 +60,13 @@ def members_by_name(run: Folder, cases: Iterable[tuple[str, str]]) -> dict[tuple
         return {}
     key = key_file(run).read_bytes()
     names = {(site, pseudonym(key, name)): name for site, name in cases}
-    members = ((site, each) for site in {site for site, _ in names} for each in _cohort(run, site).members)
+    members = ((site, each) for site in {site for site, _ in names} for each in cohort_of(run, site).members)
     return {(site, names[site, each.case]): each for site, each in members if (site, each.case) in names}
 
 
-def _cohort(run: Folder, site: str) -> Cohort:
+def cohort_of(run: Folder, site: str) -> Cohort:
+    """Return the cohort of a site of a local run, which has no members if the site has recorded none."""
     return CohortFolder.of_trainer(run.trainer(site)).read_fixed()
-
-
-def _training_cases(run: Folder, key: str) -> Iterator[tuple[Path, Member]]:
-    """Yield each case that a run has trained on, with its site's data folder.
-
-    Raises:
-        ValueError: a site has no cohort with this `key_id`.
-    """
-    if run.read_plan().rounds.count:
-        for site, data in data_folders_of(run).items():
-            cohort = _cohort(run, site)
-            if cohort.key != key:
-                raise ValueError(f"{site} has no cohort with this key")
-            yield from ((data, each) for each in cohort.members if each.part == "training")
 
 
 def earlier_runs(folder: Folder) -> Iterator[Folder]:

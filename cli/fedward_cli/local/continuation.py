@@ -13,7 +13,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import BASELINE_RUNS, Folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
-from fedward_cli.local.cohorts import cohort_notes, scored_after_training
+from fedward_cli.local.cohorts import cohort_notes
 from fedward_cli.records import (
     BASELINES,
     CONFIGURATION,
@@ -147,13 +147,12 @@ def _archive(folder: Folder, plan: Plan) -> Path:
 
 
 def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
-    """Yield warnings about changed data, and about the effects of continuing a run or starting from a trained model.
+    """Yield warnings about changed data, and about the effects of continuing a run.
 
-    They cover scored patients who trained the initial model, a learning-rate schedule that changed with the number of
-    rounds, and test patients who were scored more than once.
+    They cover a learning-rate schedule that changed with the number of rounds, and test patients who were scored
+    more than once.
     """
     yield from cohort_notes(folder, plan)
-    yield from scored_after_training(folder, plan)
     optimizer = plan.training.optimizer
     earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
     for result in sorted(earlier, key=lambda each: each.rounds_planned):

@@ -30,10 +30,12 @@ from fedward_cli.local import devices, extras
 from fedward_cli.local.continuation import consequences
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.erasure import erase_departed
+from fedward_cli.local.held_out_sets import with_held_out_sets
 from fedward_cli.local.insight import has_synthetic_data, with_insight
 from fedward_cli.local.missing_tests import has_stored_test, lacks_tests, lasting_failures, reopen_tests
-from fedward_cli.local.near_copies import record_near_copies
 from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, record_data
+from fedward_cli.local.overlap import Overlap, overlap_with_ancestors
+from fedward_cli.local.overlap_warnings import record_near_copies, with_overlap
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor
 from fedward_cli.observation import unchanged
 from fedward_cli.observation.observe import History, observe
@@ -99,6 +101,8 @@ class Run:
     """The socket of the fork server that has imported torch, once it runs. The examples use it too."""
     testing: tuple[str, ...] | None = None
     """The sites that make up their test, if the run has completed before. No other site is started then."""
+    earlier_overlap: Overlap = field(default_factory=Overlap)
+    """The scored cases that `model.initial` has seen, once the job has completed."""
 
     @property
     def sites(self) -> tuple[str, ...]:
@@ -183,7 +187,7 @@ class Run:
         plan, say = self.attempt.plan, self.view.say
         rounds = f"{plan.rounds.count} round{'' if plan.rounds.count == 1 else 's'}"
         again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
-        names = [site if site in plan.quorum_sites else f"{site} (external)" for site in plan.sites]
+        names = [site if site in plan.quorum_sites else f"{site} (test only)" for site in plan.sites]
         work = rounds if plan.rounds.count else "evaluation"
         if plan.only_tests:
             work = "scoring all cases"
@@ -251,6 +255,7 @@ class Run:
         cautions = (*self.cautions, *self.job.cautions(plan, has_run=True))
         problems += tuple(Problem.of(reasons.SETTINGS_DOUBTFUL, each) for each in cautions)
         problems += tuple(consequences(self.folder, plan))
+        self.earlier_overlap = await asyncio.to_thread(overlap_with_ancestors, self.folder, plan)
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
@@ -446,7 +451,10 @@ class Run:
         result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
         if ending.state == "Completed":
             result = with_delivered_file(result, self.folder, self.attempt.plan)
-            record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data, again=self.testing is not None)
+            again = self.testing is not None
+            own = record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data, again=again)
+            result = with_overlap(result, self.folder, self.job, own, self.earlier_overlap)
+            result = with_held_out_sets(result, self.folder, self.attempt.plan)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)
         elif self.testing is not None:
             return result  # the stored result stays, because the model is complete whatever becomes of the test

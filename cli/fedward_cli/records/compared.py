@@ -34,6 +34,7 @@ class ComparedScore(Record):
         rare_classes: the classes that have too few patients for an interval of the AUC.
         secondary: a classifier's "accuracy", or the "false_alarms" of a segmentation in patients who lack a region.
         folds: the number of folds whose tests are joined; None without a cross-validation.
+        is_held_out_set: whether the split "external" has patients who are not those of another hospital.
     """
 
     variant: str
@@ -55,3 +56,4 @@ class ComparedScore(Record):
     rare_classes: tuple[str, ...] = ()
     secondary: ComparedScore | None = None
     folds: Count | None = Field(None, exclude_if=lambda value: value is None)
+    is_held_out_set: bool = Field(default=False, exclude_if=lambda value: not value)

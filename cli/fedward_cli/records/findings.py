@@ -22,6 +22,7 @@ TEST_MISSING = "no result arrived before the job ended"
 """By these words a stored result, also of an earlier release, is known to lack a site's test."""
 RESULT_OUTDATED = "ResultOutdated"
 LABELS_CONTRADICTED = "LabelsContradicted"
+OVERLAP_UNKNOWN = "OverlapUnknown"
 WRONG_LABELS_LEARNT = "WrongLabelsLearnt"
 
 

@@ -103,6 +103,10 @@ class SiteResult(Record):
     """The (ε, δ) that the updates of all planned rounds cost one training patient."""
     update_loss: PrivacyLoss | None = None
     """The (ε, δ) that the sent updates cost the site's dataset as a whole, given the noise that its gateway added."""
+    test_overlap: Literal["found", "not found", "unknown"] | None = None
+    """Whether the model has seen test patients of this site, or their near-duplicates. Only a local run records it."""
+    is_held_out_set: bool = False
+    """Whether an external site is a part of the training sites' collection. Only a local run records it."""
 
 
 class ModelRecord(Record):

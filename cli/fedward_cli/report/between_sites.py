@@ -73,14 +73,14 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
         sites = [matrix for site in split.sites if (matrix := split.matrices.get((site, label)))]
         if pooled is None or (of_hospital := _auc_of_hospital(sites)) < _TELLING_HOSPITAL:
             continue
-        start = f"The pooled {split.name(AUC, label)} ({split.split}) is {number(pooled.value, pooled)}"
+        start = f"The pooled {split.name(AUC, label)} ({split.term}) is {number(pooled.value, pooled)}"
         if within is None:
             finding = f"{start}, but no hospital has enough of both classes for an AUC of its own."
             advice = "Test at a hospital that has both."
         elif pooled.value - within.value >= _NOTABLE_DIFFERENCE:
             finding = f"{start}, but only {number(within.value, within)} among cases of the same hospital."
             advice = "Quote the AUC within sites"
-            advice += "." if split.split == "external" else ", and test at an external site."
+            advice += "." if split.term == "external" else ", and test at an external site."
         else:
             continue
         cause = (

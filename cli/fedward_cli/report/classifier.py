@@ -127,7 +127,7 @@ def calibration_table(board: list[SplitScores]) -> Table:
         for label in split.labels or [""]:
             scores = [split.get("", metric, label) for metric in (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE)]
             if any(scores):
-                rows.append([split.split, split.label_name(label), *map(_coefficient, scores)])
+                rows.append([split.term, split.label_name(label), *map(_coefficient, scores)])
     return Table(["split", "class", "intercept (95 % interval)", "slope (95 % interval)"], rows).without_empty_columns()
 
 

@@ -193,8 +193,9 @@ class RunComparison:
         def row(site: str, label: str) -> list[str]:
             return [site or label, *(wording.figure(scores.get(site, metric, label)) for scores in runs.values())]
 
+        term = " or ".join(sorted({scores.term for scores in runs.values()}))
         return {
-            "title": f"{split.capitalize()}: {wording.title(metric)}",
+            "title": f"{term.capitalize()}: {wording.title(metric)}",
             "by_run": Table(["run", "value", "basis"], by_run),
             "forest": charts.forest(list(overall.values())),
             "by_site": Table(["site", *runs], [row(site, "") for site in sites]),

@@ -23,7 +23,7 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
     for split in board:
         metrics = {name: score.value for name in names if (score := split.get("", name))}
         if scores := _scores(metrics, channels):
-            sentences.append(f"On the {split.split} patients, {scores}.")
+            sentences.append(f"On the {split.term} patients, {scores}.")
     if not sentences and records and (scores := _scores(_last_means(records, names), channels)):
         sentences.append(f"On the validation cases, {scores}.")
         sentences.append("These figures are of the last round's model, which need not be the delivered one.")

@@ -65,9 +65,9 @@ def _found_failures(split: SplitScores) -> str:
     scores = [score for metric in DOUBTS if (score := split.get("", metric))]
     is_of_the_same_sites = all(len({split.get(site, metric) is None for metric in DOUBTS}) == 1 for site in split.sites)
     if len(scores) < len(DOUBTS) or not is_of_the_same_sites:
-        return f"The sites did not release how well these notes found the poor {split.split} results."
+        return f"The sites did not release how well these notes found the poor {split.term} results."
     poor, doubted, both = (score.value for score in scores)
-    results = f"the {scores[0].cases} {split.split} results" if scores[0].cases else f"the {split.split} results"
+    results = f"the {scores[0].cases} {split.term} results" if scores[0].cases else f"the {split.term} results"
     sentences = [f"Of {results}, {100 * poor:.0f} % had a Dice below {POOR_DICE}."]
     if poor > 0:
         sentences.append(f"Of these poor results, {100 * both / poor:.0f} % would get a note.")

@@ -35,6 +35,7 @@ class SplitScores:
     """A run's scores on one split, such as validation or test, with methods that arrange them in tables.
 
     Attributes:
+        term: The split's name for a reader, such as "held-out test".
         metrics: The metrics' names as sites report them, the most relevant first.
         clinical: The clinical scores of a built-in segmentation, which are the last of `metrics`.
         main: The (metric, label) that the report leads with, or the most relevant metric if this split lacks that one.
@@ -43,6 +44,7 @@ class SplitScores:
 
     def __init__(self, split: Split, scores: list[Score], result: Result) -> None:
         self.split = split
+        self.term = wording.split_term(split, result)
         self.meaning = wording.meaning(split, result)
         self._result = result
         self._scores = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
@@ -236,7 +238,7 @@ class SplitScores:
             return f"no score for {', '.join(missing)}: {reason}" if len(self._result.regions) > 1 else ""
         if not scored:
             return Advice("no score for single labels", "raise evaluation.maxMetrics, unless minCases withholds them")
-        return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
+        return f"no score for {', '.join(missing)}: in no {self.term} case, or in fewer than minCases"
 
     def labels_lacking(self) -> dict[str, list[str]]:
         """Return the labels that other sites have scored, for each site that has scored only some of them."""
@@ -438,13 +440,16 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
             "they can be lower."
         )
     yield from _missing_clinical_scores(board, result)
-    if result.rounds_planned and "test" not in splits:
+    tested = {site for each in board if each.split == "external" for site in each.sites}
+    held_out = tested & {site.name for site in result.sites if site.is_held_out_set}
+    if result.rounds_planned and "test" not in splits and not held_out:
         yield "There is no result on test patients of the training sites (data.testFraction)."
-    if result.rounds_planned and "external" not in splits:
+    has_other_hospital = any(site.is_external and not site.is_held_out_set for site in result.sites)
+    if result.rounds_planned and not ("external" in splits and has_other_hospital):
         yield "There is no result from a site outside the training (evaluation.externalSites)."
     if any(score.has_noise for score in overall):
         yield "Scores and their numbers of patients have noise, which the intervals include. Each patient counts once."
-    lacking = [split.split for split in board if not split.get("", ACCURACY)]
+    lacking = [split.term for split in board if not split.get("", ACCURACY)]
     if result.decision_rule and lacking and not any(score.has_noise for score in overall):
         yield f"The accuracy ({', '.join(lacking)}) is unknown: sites have withheld it, or counted it by another rule."
     if any(score.low is None for score in overall):

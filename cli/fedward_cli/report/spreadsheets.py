@@ -22,7 +22,9 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     scores = (each.model_dump() | {"mean_without": " ".join(each.mean_without)} for each in scores_of(result))
     write_csv(folder / "scores.csv", Score.model_fields, (each.values() for each in scores))
     fields = [name for name in SiteResult.model_fields if name != "metrics"]
-    fields.sort(key=lambda name: name in ("traits", "validation_fold"))  # the columns of 0.5 keep their places
+    # Released columns keep their places, so these come last, in the order in which they were added.
+    added = ["traits", "validation_fold", "test_overlap", "is_held_out_set"]
+    fields = [name for name in fields if name not in added] + added
     write_csv(folder / "sites.csv", fields, (_site(site, fields) for site in result.sites))
     write_csv(
         folder / "rounds.csv",

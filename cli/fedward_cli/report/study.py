@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fedward_cli.records import Result, SiteResult, Split
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.report.wording import plural
+from fedward_cli.report.wording import plural, split_term
 from fedward_protocol.datasets.traits import Trait
 
 _NOT_KNOWN = "unknown"
@@ -108,7 +108,7 @@ def _flow(result: Result, board: list[SplitScores]) -> Table:
         "external": [site for site in result.sites if site.is_external],
     }
     for split, sites in members.items():
-        columns[split] = {site.name: _held_out(site, scored.get(split), split) for site in sites}
+        columns[split_term(split, result)] = {site.name: _held_out(site, scored.get(split), split) for site in sites}
     columns = {name: groups for name, groups in columns.items() if groups}
     rows = [
         [site.name, _unusable(site.skipped_cases), *(str(each.get(site.name, UNKNOWN)) for each in columns.values())]

@@ -25,6 +25,7 @@ class SubgroupSection:
         metric: The title of the metric that the forest plot shows.
         weakest: Sentences that name the worst subgroup, and state whether the difference may be chance. For a
             classifier, they also name subgroups with a clearly lower sensitivity or specificity.
+        term: The split's name for a reader.
     """
 
     split: Split
@@ -33,6 +34,7 @@ class SubgroupSection:
     forest: Forest | None
     weakest: str
     notes: Sequence[str]
+    term: str = ""
 
 
 def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
@@ -56,6 +58,7 @@ def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
             forest=forest([row.get(main) for row in rows.values()]),
             weakest=" ".join([weakest, *_worse_decisions(scores, result)]),
             notes=list(_notes(scores, sites)),
+            term=wording.split_term(split, result),
         )
 
 

@@ -100,7 +100,7 @@ def _unlearnt(split: SplitScores) -> str:
     ]
     if not poor:
         return ""
-    return f"The model hardly finds {show_names(poor)} in the {split.split} cases."
+    return f"The model hardly finds {show_names(poor)} in the {split.term} cases."
 
 
 def _unlearnt_classes(split: SplitScores) -> str:
@@ -113,7 +113,7 @@ def _unlearnt_classes(split: SplitScores) -> str:
     poor = [f"{name} ({_found(score)})" for name, score in sides.items() if score and score.value < _LEARNT]
     if not poor:
         return ""
-    return f"The model hardly finds {show_names(poor)} in the {split.split} cases."
+    return f"The model hardly finds {show_names(poor)} in the {split.term} cases."
 
 
 def _found(share: Score) -> str:
@@ -134,7 +134,7 @@ def _excess(split: SplitScores, metric: str, how: str) -> str:
     score = split.get("", metric)
     if score is None or score.value < _NOTABLE_SHARE:
         return ""
-    return f"In the {split.split} cases, {100 * score.value:.0f} %{_PREDICTED}{how}."
+    return f"In the {split.term} cases, {100 * score.value:.0f} %{_PREDICTED}{how}."
 
 
 _CHECKS = (

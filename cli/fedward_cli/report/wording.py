@@ -20,6 +20,8 @@ from fedward_protocol.scores.known_metrics import digits_of, known_metric, unit_
 from fedward_protocol.text import listed
 
 APPROXIMATELY = "≈"
+_OVERLAP_FOUND = "the model has seen some of these patients or nearly the same scans, so the scores may be too high"
+_OVERLAP_UNKNOWN = "it could not be fully checked whether the model has seen these patients before"
 
 
 def title(metric: str) -> str:
@@ -190,12 +192,9 @@ def _formation(score: Score) -> str:
 def meaning(split: Split, result: Result) -> str:
     """Return a phrase that explains to the reader which cases a split contains, and how they were used."""
     if split == "test":
-        return f"{result.counted}s of the training sites, used neither to train nor to select the model"
-    if split == "external" and result.network and result.network.has_initial_weights:
-        # Weights can come without their history, or from a chain of jobs.
-        return "sites that did not train in this job; external only if they did not train the supplied weights either"
+        return _meaning_of_test(result)
     if split == "external":
-        return "sites that took no part in training"
+        return _meaning_of_external(result)
     if not result.rounds_planned:
         return "the cases that each site evaluated; this job did not train"
     if result.regions and result.network and result.network.is_validated_once:  # a classifier chooses its threshold
@@ -205,6 +204,50 @@ def meaning(split: Split, result: Result) -> str:
     if result.metric:
         return "these cases were used to choose the model, so their scores are optimistic"
     return "held-out cases that were scored during training"
+
+
+def _meaning_of_test(result: Result) -> str:
+    whom = f"{result.counted}s of the training sites"
+    overlap = {site.test_overlap for site in result.sites if not site.is_external}
+    if "found" in overlap:
+        return f"{whom}; {_OVERLAP_FOUND}"
+    if "unknown" in overlap:
+        return f"{whom}, which this job held out; {_OVERLAP_UNKNOWN}"
+    return f"{whom}, used neither to train nor to select the model"
+
+
+def _meaning_of_external(result: Result) -> str:
+    sites = [site for site in result.sites if site.is_external]
+    overlap = {site.test_overlap for site in sites}
+    if "found" in overlap:
+        return _OVERLAP_FOUND
+    is_unknown = "unknown" in overlap
+    if None in overlap and result.network and result.network.has_initial_weights:
+        # Neither a cluster nor a release before 0.10 compares these patients with those of the initial weights.
+        is_unknown = True
+
+    whom = "sites that did not train in this job" if is_unknown else "sites that took no part in training"
+    held_out = [site.name for site in sites if site.is_held_out_set]
+    if held_out and len(held_out) == len(sites):
+        whom = "a held-out part of one dataset, which is not an external validation"
+    elif held_out:
+        whom = f"other sites together with a held-out part of the training dataset ({', '.join(held_out)})"
+    return f"{whom}; {_OVERLAP_UNKNOWN}" if is_unknown else whom
+
+
+def split_term(split: Split, result: Result) -> str:
+    """Return what a reader calls a split. Only the patients of another hospital are "external"."""
+    if split != "external":
+        return split
+    sites = [site for site in result.sites if site.is_external]
+    held_out = [site for site in sites if site.is_held_out_set]
+    if held_out and held_out == sites:
+        return "held-out test"
+    if any(site.test_overlap == "found" for site in sites):
+        return "overlapping test"
+    if held_out:
+        return "held-out and external test"
+    return "external"
 
 
 def has_sampled_curves(result: Result) -> bool:

@@ -151,7 +151,7 @@ def _by_site(split: SplitScores, result: Result) -> Table:
         else:
             row += [wording.figure(score), UNKNOWN, UNKNOWN]
         rows.append(row)
-    main = f"{split.split} {split.name(*split.main) if gains else split.compared_name(*split.main)}"
+    main = f"{split.term} {split.name(*split.main) if gains else split.compared_name(*split.main)}"
     header = ["site", "trained on", "scored on", main, "alone", "gain (95 % interval)"]
     return Table(header, rows).without_empty_columns()
 
@@ -167,12 +167,12 @@ def _result(split: SplitScores, result: Result) -> Iterator[str]:
         others = [score for score in others if score.metric in split.clinical]
     for score in headline:
         synthetic = ", on synthetic scans" if result.synthetic else ""
-        name = f"{split.split.capitalize()} {split.name(score.metric, score.label)}"
+        name = f"{split.term.capitalize()} {split.name(score.metric, score.label)}"
         yield f"{name} {wording.figure(score, names_interval=True)}, {wording.basis(score)}{synthetic}"
         if cause := split.why_no_interval(score):
             yield f"  {cause}"
     if not headline:
-        yield f"{split.split.capitalize()} scores"
+        yield f"{split.term.capitalize()} scores"
     if split.split != "test":
         yield f"  {wording.sentence(split.meaning)}"
     if split.selection:

@@ -239,6 +239,8 @@ class PairedScores:
         """Return one metric on some cases, for each variant that has it."""
         measured = {variant: self._measure(metric, runs, keys) for variant, runs in self._variants.items()}
         reference = measured.get(self.reference)
+        held_out = {each.name for run in self.runs for each in run.result.sites if each.is_held_out_set}
+        is_held_out_set = any(self._common[key].site in held_out for key in keys)
         rows = {}
         for variant, runs in self._variants.items():
             if (own := measured[variant]) is None:
@@ -265,6 +267,7 @@ class PairedScores:
                 steps=round(fmean(self._steps[run.folder] for run in trainings)) or None,
                 cpu_seconds=fmean(times) if times else None,
                 folds=self.folds,
+                is_held_out_set=split == "external" and is_held_out_set,
             )
         return rows
 

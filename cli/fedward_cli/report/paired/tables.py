@@ -71,7 +71,7 @@ def tables_of(scores: Sequence[ComparedScore], counted: str) -> Iterator[SplitTa
 def heading_of(score: ComparedScore, counted: str) -> str:
     """Return what was scored on whom, such as "Dice on 12 test patients"."""
     whom = f"held-out {counted}" if score.split == "external" else f"{score.split} {counted}"
-    where = " at sites that did not train" if score.split == "external" else ""
+    where = " at sites that did not train" if score.split == "external" and not score.is_held_out_set else ""
     folds = f" in {score.folds} folds" if score.folds else ""
     return f"{_title(score)} on {wording.plural(score.patients, whom)}{where}{folds}"
 

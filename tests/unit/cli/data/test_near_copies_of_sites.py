@@ -15,7 +15,7 @@ from fedward_cli.jobs.overrides import parse_override
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import DEFAULT_VARIANTS, FEDERATED, Variant
-from fedward_cli.local.near_copies import record_near_copies
+from fedward_cli.local.overlap_warnings import record_near_copies
 from fedward_cli.local.run import run_local
 from fedward_cli.records import read_warnings
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
@@ -107,7 +107,8 @@ def test_later_trainings_follow_a_run_that_began_with_divided_near_copies(tmp_pa
     [
         ((), "training", "2 test cases and 1 validation case", True),
         ((NOISY_SCORES,), "training", "some scored cases", True),
-        ((), "test", "no scored case", False),
+        ((), "validation", "validated on a near-duplicate of 2 test cases,", True),
+        ((), "unused", "no scored case", False),
     ],
 )
 def test_a_run_counts_scored_near_copies_across_sites(
@@ -187,7 +188,7 @@ for task in federation:
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ("files, [each.stem for each in files]", "a near copy of 2 validation cases"),
+        ("files, [each.stem for each in files]", "a near-duplicate of 2 validation cases"),
         ("range(len(files)), range(len(files))", "may train on one and score the other"),
     ],
 )

@@ -18,8 +18,10 @@ from fedward_cli.main import app
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
+from fedward_cli.report import write_report
 from fedward_cli.report.comparison import RunComparison, compare_runs
 from fedward_cli.report.data import overall_curve
+from fedward_cli.report.findings import write_result
 from fedward_cli.report.overview import STEPS_ALONE, by_hospital, comparison_note
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
@@ -94,6 +96,30 @@ def texts(out):
 
 def read_csv(path):
     return list(csv.DictReader(path.read_text("utf-8-sig").splitlines()))
+
+
+@pytest.mark.parametrize(
+    ("facts", "term"),
+    [
+        ({"test_overlap": "not found"}, "External"),
+        ({"test_overlap": "unknown"}, "External"),
+        ({"test_overlap": "found"}, "Overlapping test"),
+        ({"is_held_out_set": True}, "Held-out test"),
+    ],
+)
+def test_only_unseen_patients_of_another_hospital_are_called_external(tmp_path, facts, term):
+    scores = classified(*predictions(9, 30, 0))
+    result = ended(tmp_path, {"north": scores}, {"east": scores}, evaluation={"externalSites": ["east"]})
+    sites = tuple(site.model_copy(update=facts) if site.is_external else site for site in result.sites)
+    write_result(tmp_path, result.model_copy(update={"sites": sites}))
+    write_report(tmp_path)
+
+    summary, report, card = texts(tmp_path)
+    for text in (summary, report, card):
+        assert term in text
+        assert ("External" in text) == (term == "External")
+        assert ("took no part in training" in text) == ("not found" in facts.values())
+    assert ("no result from a site outside" in card) == (term == "Held-out test")
 
 
 def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):

@@ -1,0 +1,84 @@
+"""Find the sites and data folders that have trained a model, through all of its ancestors and their pools."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.trained_model import data_folders_of, lineage_of, runs_behind
+from fedward_protocol.datasets.pools import pooled_folders
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import RefusedError
+
+
+@dataclass(frozen=True, slots=True)
+class RunSite:
+    """One site of a local run, with the folder of its data."""
+
+    run: Folder
+    plan: Plan
+    name: str
+    data: Path
+
+
+@dataclass(frozen=True, slots=True)
+class ModelHistory:
+    """What this machine has recorded about the training of a model.
+
+    Attributes:
+        sites: The training sites of the local runs behind the model, the newest run first.
+        is_complete: Whether these are all. They are not if a job ran elsewhere, or began with foreign weights.
+    """
+
+    sites: tuple[RunSite, ...] = ()
+    is_complete: bool = True
+
+    @classmethod
+    def of(cls, weights: Path) -> ModelHistory:
+        """Read the history of the model in a weights file.
+
+        Raises:
+            InputError: The record of a run is damaged.
+        """
+        sites: list[RunSite] = []
+        are_local = True
+        has_first_job = False
+        for run in runs_behind(weights):
+            plan = run.read_plan()
+            has_first_job = plan.model.initial is None
+            if not plan.rounds.count:
+                # Such a run only passes the weights on.
+                continue
+            own = [site for site in sites_of_run(run, plan) if not plan.is_external(site.name)]
+            if not own:
+                # The folder is the report of a job on a cluster.
+                are_local = False
+            sites += own
+        return cls(tuple(sites), is_complete=are_local and has_first_job)
+
+    def folders(self) -> set[Path]:
+        """Return the data folders that have trained the model, also as part of a pool."""
+        return {folder for site in self.sites for folder in with_pooled_folders(site.data)}
+
+
+def sites_of_run(run: Folder, plan: Plan) -> list[RunSite]:
+    """Return the sites of a local run; none for a job on a cluster."""
+    return [RunSite(run, plan, name, data) for name, data in data_folders_of(run).items()]
+
+
+def with_pooled_folders(data: Path) -> set[Path]:
+    """Return a data folder, and if it is a readable pool, the folders of its sites."""
+    try:
+        return {data, *pooled_folders(data).values()}
+    except RefusedError:
+        return {data}
+
+
+def sites_that_trained(weights: Path) -> dict[str, Path | None]:
+    """Return the sites that are known to have trained the model in a weights file.
+
+    Each site maps to its latest data folder if the run was local, and otherwise to None.
+    """
+    folders = {site.name: site.data for site in reversed(ModelHistory.of(weights).sites)}
+    return {site: folders.get(site) for ancestor in lineage_of(weights) for site in ancestor.sites}

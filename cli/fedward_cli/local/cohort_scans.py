@@ -1,0 +1,72 @@
+"""Find the scans of a local run's cohort in its data folder again, to search them for near-duplicates."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from dataclasses import replace
+
+from fedward_cli.data.copies import check_copies
+from fedward_cli.errors import InputError
+from fedward_cli.folders.model_history import RunSite
+from fedward_cli.local.cohorts import key_file
+from fedward_imaging.cpu import reading_threads
+from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.programs.declarations import open_if_known
+from fedward_protocol.datasets.cohort import Member, pseudonym
+from fedward_protocol.reasons import RefusedError
+
+
+def signatures_of(site: RunSite, members: Sequence[Member]) -> dict[Member, bytes]:
+    """Return the signature of each member whose scan is still in the site's folder, and may still be read.
+
+    A scan is decoded only if the dataset's record of checked cases lacks it.
+    """
+    # The run has already reported what the reader logs.
+    logging.getLogger("fedward_imaging").addHandler(logging.NullHandler())
+    try:
+        return _read(site, members)
+    except (InputError, RefusedError, OSError):
+        return {}
+
+
+def _read(site: RunSite, members: Sequence[Member]) -> dict[Member, bytes]:
+    # A patient who was erased has no fingerprint. Reading their scan would record it again.
+    wanted = {member.case: member for member in members if member.image and not member.has_left}
+    if not (wanted and site.data.is_dir()):
+        return {}
+    dataset = _open(site)
+    if dataset is None:
+        return {}
+    key = key_file(site.run).read_bytes()
+    allowed = [each.case for each in dataset.declared() if each.exclusion is None]
+    cases = tuple(case for case in allowed if pseudonym(key, case.name) in wanted)
+    read = case_reader(dataset.channels, reading_threads())
+
+    signatures = {}
+    for checked in read(replace(dataset.folder, cases=cases)):
+        member = wanted[pseudonym(key, checked.case.name)]
+        if checked.image_digest is None:
+            # The case cannot be read any more.
+            continue
+        if site.plan.model.is_built_in and pseudonym(key, checked.image_digest) != member.image:
+            # The name now stands for another scan.
+            continue
+        signatures[member] = checked.signature
+    return signatures
+
+
+def _open(site: RunSite) -> Dataset | None:
+    """Open a site's dataset; None if its layout is unknown, or it may hold patients who must not be read."""
+    check_copies([site.data])
+    plan = site.plan
+    dataset: Dataset | None
+    if plan.model.is_built_in:
+        dataset = open_dataset(site.data, Selection.for_job(plan, is_external=plan.is_external(site.name)))
+    else:
+        dataset = open_if_known(site.data, plan.data.with_known_format())
+    if dataset is None or next(dataset.unread_declarations(), None):
+        return None
+    dataset.check_channels()
+    return dataset

@@ -1,0 +1,51 @@
+"""Tell a held-out test set from another hospital. A job treats both as external sites, but a report must not."""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from pathlib import Path
+
+from fedward_cli.data.copies import is_random_part, sources_of
+from fedward_cli.errors import InputError
+from fedward_cli.folders.model_history import sites_of_run, with_pooled_folders
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.overlap import initial_history
+from fedward_cli.records import Result
+from fedward_protocol.plan import Plan
+
+
+def with_held_out_sets(result: Result, folder: Folder, plan: Plan) -> Result:
+    """Return a result in which the external sites that are only held-out test sets are marked."""
+    if not plan.evaluation.external_sites:
+        return result
+    data = {site.name: site.data for site in sites_of_run(folder, plan)}
+    training = initial_history(folder).folders()
+    for name in plan.training_sites:
+        training |= with_pooled_folders(data[name])
+    sites = []
+    for site in result.sites:
+        is_marked = site.is_external and is_held_out_set(data[site.name], training)
+        sites.append(site.model_copy(update={"is_held_out_set": is_marked}))
+    return result.model_copy(update={"sites": tuple(sites)})
+
+
+def is_held_out_set(data: Path, training: Set[Path]) -> bool:
+    """Return whether a folder was held out from the same collection as the `training` folders of a model."""
+    try:
+        return any(_is_held_out(folder, training) for folder in with_pooled_folders(data))
+    except InputError:  # a damaged mark still shows that `data split` has divided the data
+        return True
+
+
+def _is_held_out(data: Path, training: Set[Path]) -> bool:
+    from fedward_imaging.datasets.splits.split_names import split_named
+
+    is_test_part = split_named(data.name) == "test"
+    if not (is_test_part or is_random_part(data)):
+        return False
+    if not training:
+        # The origin of the model is unknown, so nothing shows that this is another hospital.
+        return True
+    if is_test_part and any(data.parent == folder.parent for folder in training):
+        return True
+    return not sources_of([data]).isdisjoint({*training, *sources_of(training)})

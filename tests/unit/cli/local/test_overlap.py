@@ -1,0 +1,143 @@
+"""Has this model seen this patient? The answer covers ancestors, pools, validation and near-duplicates."""
+
+import shutil
+
+import pytest
+from tests.unit.cli.recorded_runs import recorded_run, scan_of, tumour_plan, write_scans
+
+from fedward_cli.data.pooling import write_pool
+from fedward_cli.data.split import split_dataset
+from fedward_cli.errors import InputError
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
+from fedward_cli.local.evaluation import evaluation_request
+from fedward_cli.local.held_out_sets import is_held_out_set
+from fedward_cli.local.overlap import Gap, overlap_with_ancestors, overlap_within_run
+from fedward_cli.local.overlap_warnings import scored_after_training
+from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.datasets.enrolment import CohortFolder
+
+pytestmark = pytest.mark.heavy
+
+SPLIT = {"training": ["ann", "bob", "cyd"], "validation": ["dan", "eve"], "test": ["fay"]}
+NAMES = [name for names in SPLIT.values() for name in names]
+HAS_TEST = {"testFraction": 0.2}
+EXACT = {"gus": ("training", False), "ida": ("validation", False)}
+NEAR = {"hal": ("training", True), "joe": ("validation", True)}
+
+
+@pytest.fixture
+def north(tmp_path):
+    return write_scans(tmp_path / "north", {name: scan_of(number) for number, name in enumerate(NAMES)}, SPLIT)
+
+
+@pytest.fixture
+def east(tmp_path):
+    """Besides the seen patients, it has north's test patient, and a stranger with a training patient's name."""
+    exact = {"gus": scan_of(0), "ida": scan_of(3), "kim": scan_of(5), "cyd": scan_of(20)}
+    near = {"hal": scan_of(1, is_brighter=True), "joe": scan_of(4, is_brighter=True)}
+    return write_scans(tmp_path / "east", exact | near)
+
+
+@pytest.fixture
+def trained(tmp_path, north):
+    return recorded_run(tmp_path / "first", {"north": north}, data=HAS_TEST)
+
+
+@pytest.fixture
+def pooled(tmp_path, north):
+    write_pool(tmp_path / "pool", {"north": north}, Selection.for_job(tumour_plan(HAS_TEST)), list(SPLIT))
+    return recorded_run(tmp_path / "pooled", {"pooled": tmp_path / "pool"}, data=HAS_TEST)
+
+
+@pytest.fixture
+def continued(tmp_path, trained):
+    """A second job, in which the same site has another folder."""
+    later = write_scans(tmp_path / "later", {name: scan_of(30 + number) for number, name in enumerate(NAMES)})
+    return recorded_run(tmp_path / "second", {"north": later}, trained)
+
+
+def evaluate(model, east):
+    run = recorded_run(east.parent / "evaluation", {"east": east}, model, external=["east"])
+    overlap = overlap_with_ancestors(run, run.read_plan())
+    members = members_by_name(run, [("east", file.stem) for file in east.glob("images/*")])
+    names = {member: name for (_, name), member in members.items()}
+    return {names[each.member]: (each.use, each.is_near_duplicate) for each in overlap.seen}, overlap.gaps
+
+
+@pytest.mark.parametrize("model", ["trained", "pooled", "continued"])
+def test_an_evaluation_finds_exactly_the_patients_whom_the_model_has_seen(request, model, east):
+    assert evaluate(request.getfixturevalue(model), east) == (EXACT | NEAR, set())
+
+
+@pytest.mark.parametrize("model", ["trained", "pooled", "continued"])
+def test_a_folder_that_trained_the_model_is_refused_under_any_name(request, model, north):
+    run = request.getfixturevalue(model)
+    run.model.touch()
+    with pytest.raises(InputError, match="so it is not external"):
+        evaluation_request(run.out, [f"west={north}"]).job()
+
+
+def test_without_the_training_data_only_identical_scans_are_found(trained, north, east):
+    shutil.rmtree(north)
+    assert evaluate(trained, east) == (EXACT, {Gap.SCANS_GONE})
+
+
+@pytest.mark.parametrize("change", ["opted out", "erased", "replaced"])
+def test_a_scan_that_is_no_longer_available_is_not_compared(trained, north, east, change):
+    if change == "opted out":
+        (north / "opt-out.txt").write_text("bob")
+    elif change == "replaced":
+        write_scans(north, {"bob": scan_of(20)})
+    else:
+        (bob,) = members_by_name(trained, [("north", "bob")]).values()
+        rest = cohort_of(trained, "north").without_fingerprints({bob.patient})
+        CohortFolder.of_trainer(trained.trainer("north")).fixed.write_bytes(rest.to_json())
+    assert evaluate(trained, east) == (EXACT | {"joe": NEAR["joe"]}, {Gap.SCANS_GONE})
+
+
+def test_a_deleted_ancestor_makes_the_answer_unknown(trained, continued, east):
+    shutil.rmtree(trained.out)
+    assert evaluate(continued, east) == ({}, {Gap.FOREIGN_WEIGHTS})
+
+
+def test_a_lost_key_makes_the_answer_unknown(trained, east):
+    key_file(trained).unlink()
+    assert evaluate(trained, east) == ({}, {Gap.NO_COHORT})
+
+
+def test_a_continuation_may_validate_and_test_on_the_same_patients_again(tmp_path, trained, north):
+    run = recorded_run(tmp_path / "second", {"north": north}, trained, data=HAS_TEST)
+    assert list(scored_after_training(run, run.read_plan())) == []
+
+
+@pytest.mark.parametrize(("min_cases", "patients"), [(4, "4 of the 6 test patients"), (5, "some test patients")])
+def test_a_warning_counts_no_group_below_min_cases(tmp_path, trained, east, min_cases, patients):
+    run = recorded_run(tmp_path / "evaluation", {"east": east}, trained, external=["east"])
+    job = load_job(None, folders={"east": east})
+    policy = job.policies["east"]
+    privacy = policy.spec.privacy.model_copy(update={"min_cases": min_cases})
+    job.policies["east"] = policy.model_copy(update={"spec": policy.spec.model_copy(update={"privacy": privacy})})
+    (warning,) = scored_after_training(run, run.read_plan(), job)
+    assert patients in warning.detail
+
+
+def test_a_tiny_scan_is_recognised_at_another_site(tmp_path):
+    scans = {name: scan_of(number, side=28) for number, name in enumerate(NAMES)}
+    north = write_scans(tmp_path / "north", scans, SPLIT)
+    east = write_scans(tmp_path / "east", {"gus": scans["ann"], "hal": scan_of(20, side=28)})
+    run = recorded_run(tmp_path / "run", {"north": north, "east": east}, external=["east"])
+    (seen,) = overlap_within_run(run, run.read_plan(), [], lists_own_cases=False).seen
+    assert (seen.site, seen.use) == ("east", "training")
+
+
+@pytest.mark.parametrize(("options", "are_hospitals"), [({"sites": 2}, False), ({"by": "centre"}, True)])
+def test_only_another_hospital_is_external(tmp_path, north, east, options, are_hospitals):
+    rows = [f"{name},{('bern', 'oslo')[number % 2]}" for number, name in enumerate(NAMES)]
+    (north / "labels.csv").write_text("\n".join(["case,centre", *rows]))
+    parts = split_dataset(north, tmp_path / "sites", test=0.2, **options).parts
+    first, second, test = (part.folder for part in parts.values())
+    assert is_held_out_set(test, {first})
+    assert is_held_out_set(second, {first}) != are_hospitals
+    assert not is_held_out_set(east, {first})
+    assert not is_held_out_set(test, {east})
