@@ -48,6 +48,8 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     unscored = [site for site in plan.training_sites if site not in validated]
     if validated and unscored:
         cause = "where the delivered model was not evaluated, or the gateway withheld its validation scores"
+        if plan.data.fits_split:
+            cause = "where minCases leaves no validation split, or no validation scores were released"
         if not plan.data.validation_fraction:
             cause = "where the dataset declares no validation cases, or the gateway withheld their scores"
         yield f"the means leave out {_listed(unscored)}, {cause}"

@@ -38,7 +38,7 @@ def choose_fitted_split(
         reason = "the patients keep the split that they had for model.initial"
     else:
         is_fitted = any(min_cases[site] > 1 for site in sites)
-        reason = "a group below minCases could release no score, so it trains, or grows if it is a test of half that"
+        reason = "no score of fewer than minCases patients can leave, so a smaller group grows or trains"
     if not is_fitted:
         return job, ()
     data = spec.data.model_copy(update={"fit_split": True})

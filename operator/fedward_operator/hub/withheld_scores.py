@@ -26,7 +26,7 @@ class Answer:
     Attributes:
         verdict: "yes", "probably", "unlikely", "no" or "unknown"; "-" if the job does not use the split at this site.
         cause: What the site lacks. It has no count of a class, because everyone who can read the job sees it.
-        rare_regions: The regions whose scores will probably be missing among the released ones.
+        rare_regions: The regions whose scores may well be missing among the released ones.
     """
 
     verdict: str
@@ -39,7 +39,7 @@ class Answer:
 
     def __str__(self) -> str:
         if self.rare_regions:
-            return f"{self.verdict}, but hardly for {listed(self.rare_regions, _MOST_REGIONS)}"
+            return f"{self.verdict}, perhaps without {listed(self.rare_regions, _MOST_REGIONS)}"
         return f"{self.verdict}: {self.cause}" if self.cause else self.verdict
 
 
@@ -185,7 +185,7 @@ class Outlook:
             if answer.rare_regions:
                 sites_by_regions[answer.rare_regions].append(name)
         for regions, names in sites_by_regions.items():
-            losses.append(f"{listed(names)} will probably withhold the {split} scores of {listed(regions)}")
+            losses.append(f"{listed(names)} may withhold the {split} scores of {listed(regions)}")
         affected = {name: answer for name, answer in answers.items() if answer.is_negative or answer.rare_regions}
         if affected:
             statement = f"under minCases, {', and '.join(losses)}{self._proviso(affected)}"
