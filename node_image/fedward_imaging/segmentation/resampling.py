@@ -63,12 +63,42 @@ def resample(
     """
     linear = matrix[:3, :3]
     shift = linear @ [side.start for side in box] + matrix[:3, 3] - [side.start for side in source]
-    is_aligned = np.allclose(linear, np.eye(3), rtol=0, atol=1e-7) and not shift.round(_DECIMALS).any()
-    if is_aligned and shape_of(source) == shape_of(box):
+    shape = shape_of(box)
+    is_same_grid = shape_of(source) == shape and abs(linear - np.eye(3)).max() <= 1e-7
+    if is_same_grid and not shift.round(_DECIMALS).any():
         return values.float()
-    axes = [torch.arange(length, dtype=torch.float32, device=values.device) for length in shape_of(box)]
-    indices = torch.stack(torch.meshgrid(axes, indexing="ij"), dim=-1)
-    points = indices @ send_like(indices, linear.T) + send_like(indices, shift)
-    # grid_sample takes the last axis first, from -1 to 1 between the outer edges.
-    grid = ((2 * points + 1) / send_like(indices, shape_of(source)) - 1).flip(-1)
-    return torch.nn.functional.grid_sample(values[None].float(), grid[None], mode, padding, align_corners=False)[0]
+
+    # grid_sample takes positions from -1 to 1 between the outer edges.
+    size = np.array(shape_of(source))
+    affine = np.column_stack([2 * linear, 2 * shift + 1 - size]) / size[:, None]
+    values = values.float()
+    axes = [0, 1, 2]
+    if (flat := _flat_axis(affine, shape, shape_of(source))) is not None:
+        # Interpolating in two dimensions is several times as fast.
+        values = values.squeeze(1 + flat)
+        axes.remove(flat)
+    last_axis_first = send_like(values, affine[axes[::-1]][:, [*axes, 3]])
+    grid = _positions(last_axis_first, [shape[axis] for axis in axes])
+    sampled = torch.nn.functional.grid_sample(values[None], grid[None], mode, padding, align_corners=False)
+    return sampled.view(len(values), *shape)
+
+
+def _flat_axis(affine: NDArray[np.float64], shape: Sequence[int], source_shape: Sequence[int]) -> int | None:
+    """Return an axis along which target and source are the same single slice, if there is one."""
+    for axis, row in enumerate(affine.tolist()):
+        stays_in_slice = all(abs(value) < 1e-9 for column, value in enumerate(row) if column != axis)
+        if shape[axis] == source_shape[axis] == 1 and stays_in_slice:
+            return axis
+    return None
+
+
+def _positions(affine: torch.Tensor, shape: Sequence[int]) -> torch.Tensor:
+    """Apply an affine map (n, n + 1) to every index of a grid, and return (*shape, n).
+
+    One vector for each axis is added by broadcasting, so only the last addition passes over the whole grid.
+    """
+    positions = affine[:, -1]
+    for axis, length in enumerate(shape):
+        steps = affine[:, axis, None] * torch.arange(length, dtype=affine.dtype, device=affine.device)
+        positions = positions[..., None] + steps.view(len(shape), *[1] * axis, length)
+    return positions.movedim(0, -1)
