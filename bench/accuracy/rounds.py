@@ -1,9 +1,10 @@
 """Train `full` with rounds of their real length at three sites, and nnU-Net on the same patients in one place.
 
-`python -m bench rounds DATA [OUT [SIZE [ARMS]]]` takes the folder of the public data. SIZE is `small`, which two cores
-can train, or `real`, which needs a GPU. ARMS are shell patterns, such as `nnunet,long*`. OUT keeps every training, so
-the command resumes, and it reports all arms that have finished there. The test scores whole volumes. The validation is
-each program's own, which scores single slices and is therefore lower.
+`python -m bench rounds DATA [OUT [SIZE [ARMS [SEEDS]]]]` takes the folder of the public data. Two cores can train the
+SIZE `small` (slices of hearts) and `volumes` (the hippocampus in 3D), whereas `real` needs a GPU. ARMS are shell
+patterns, such as `nnunet,long*`, and SEEDS is the number of trainings of each arm. OUT keeps every training, so the
+command resumes, and it reports all arms that have finished there. The test scores whole volumes. The validation is
+each program's own, which scores the hearts' single slices and is therefore lower.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from typing import Any
 from scipy import stats
 
 from bench import Row
+from bench.accuracy import hippocampus_volumes, scorer
 from bench.accuracy.data_sets import Sites, files_of
 from bench.accuracy.heart_slices import LABELS, TEST, dice_by_patient, patient_of, write_sites
 from bench.accuracy.hospitals import DATA, is_among
@@ -35,7 +37,23 @@ NNUNET = "nnunet"
 LONGEST = "longest"
 _ROUND_STEPS = 321
 """A real plan's steps in a round at 13 sites. At three sites they are four times as many."""
+_MUON = {"training.optimizer.name": "Muon", "training.optimizer.weightDecay": 0.1}
+_GEOMETRY = {
+    "training.augmentation.probability": 0.7,
+    "training.augmentation.rotation": 20,
+    "training.augmentation.scaling": 0.25,
+    "training.augmentation.translation": 0.1,
+    "training.augmentation.intensity": 0.2,
+    "training.augmentation.noise": 0,
+    "training.augmentation.blur": 0,
+}
+"""The augmentation of a quick job's network for slices."""
+_LENGTHS = ("short", "medium", LONGEST)
 _TARGETS = [
+    *((f"{length}-muon", length, 0.0) for length in _LENGTHS),
+    *((f"{length}-muon-geometry", f"{length}-muon", -0.01) for length in _LENGTHS),
+    ("longest-muon", NNUNET, 0.005),
+    ("longest-muon-geometry", NNUNET, 0.005),
     (LONGEST, "quick", 0.0),
     (LONGEST, NNUNET, -0.01),
     ("long-rounds", LONGEST, -0.005),
@@ -53,22 +71,25 @@ class Size:
     """What both programs get.
 
     Attributes:
-        side: The pictures' pixels along each axis.
+        side: The pictures' pixels along each axis; None for the volumes of the hippocampus.
         filters: The channels of the U-Net's stages, of which nnU-Net plans as many.
         rounds: The rounds of the longest arm.
         slice_steps: A site's steps in each of these rounds for the longest training of the pretrained network.
+        steps: A site's steps in a round of the longest arm.
     """
 
-    side: int
+    side: int | None
     filters: tuple[int, ...]
     batch_size: int
     rounds: int
     slice_steps: int
     device: str
+    steps: int = _ROUND_STEPS
 
 
 SIZES = {
     "small": Size(48, (8, 16, 32, 64), batch_size=2, rounds=60, slice_steps=90, device="cpu"),
+    "volumes": Size(None, (8, 16, 32), batch_size=2, rounds=60, slice_steps=90, device="cpu", steps=110),
     "real": Size(192, (32, 64, 128, 256, 512, 512), batch_size=32, rounds=260, slice_steps=_ROUND_STEPS, device="cuda"),
 }
 
@@ -78,11 +99,11 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     full = {"model.auto.effort": "full", "rounds.count": size.rounds}
     unet = full | {"model.network.name": "DynUNet", "model.network.args.filters": size.filters}
     unet |= {"training.batchSize": size.batch_size}
-    longest = unet | {"training.localSteps": _ROUND_STEPS}
+    longest = unet | {"training.localSteps": size.steps}
     long_rounds = unet | {"training.localSteps": 1282, "rounds.count": size.rounds // 4}
     # Pictures of the small size would get another network and more steps than real ones do.
     pretrained = {"model.network.name": "MobileNetUNet", "model.network.pretrained": MOBILENET_V3.name}
-    return {
+    arms = {
         "quick": pretrained | {"model.auto.effort": "quick", "rounds.count": 30, "training.localSteps": 18},
         "short": unet | {"training.localSteps": 20},
         "medium": unet | {"training.localSteps": 80},
@@ -92,37 +113,55 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "long-rounds-momentum": long_rounds | {"aggregation.serverMomentum": 0.6},
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
     }
+    for length in _LENGTHS:
+        arms[f"{length}-muon"] = arms[length] | _MUON
+        arms[f"{length}-muon-geometry"] = arms[length] | _MUON | _GEOMETRY
+    return arms
 
 
-def rows(source: str = "", out: str = "out/rounds", size_name: str = "small", wanted: str = "*") -> Iterator[Row]:
-    if not Path(source, "heart").is_dir() or size_name not in SIZES:
-        sys.exit("name the folder that holds heart: python -m bench rounds DATA [OUT [small|real [ARMS]]]")
-    size = SIZES[size_name]
+def rows(
+    source: str = "", out: str = "out/rounds", size_name: str = "small", wanted: str = "*", seeds: str = "1"
+) -> Iterator[Row]:
+    size = SIZES.get(size_name)
+    dataset = Path(source, "hippocampus" if size and size.side is None else "heart")
+    if size is None or not dataset.is_dir():
+        usage = f"python -m bench rounds DATA [OUT [{'|'.join(SIZES)} [ARMS [SEEDS]]]]"
+        sys.exit(f"name the folder that holds {dataset.name}: {usage}")
     folder = Path(out, size_name).resolve()
-    sites = write_sites(Path(source, "heart"), folder / "data", size.side)
+    if size.side:
+        sites = write_sites(dataset, folder / "data", size.side)
+    else:
+        sites = hippocampus_volumes.write_sites(dataset, folder / "data")
+    names = (*arms_of(size), NNUNET)
+    for seed in range(int(seeds)):
+        for name in names:
+            stored = folder / f"{name}.{seed}.json"
+            if is_among(name, wanted) and not stored.exists():
+                stored.write_text(json.dumps(_train(name, seed, size, sites, folder)))
+    for part in ("validation", "test"):
+        dice = {}
+        for name in names:
+            if runs := [json.loads(path.read_text())[part] for path in folder.glob(f"{name}.*.json")]:
+                dice[name] = {patient: fmean(run[patient] for run in runs) for patient in runs[0]}
+                yield Row(f"{part} Dice: {name}", fmean(dice[name].values()), f"(seeds: {len(runs)})")
+        yield from _compared(part, dice)
+
+
+def _train(name: str, seed: int, size: Size, sites: Sites, folder: Path) -> dict[str, dict[str, float]]:
+    """Train an arm, and return the Dice of each validation and test patient. nnU-Net draws its own seed."""
+    own = folder / f"seed-{seed}" / name
+    own.mkdir(parents=True, exist_ok=True)
     test = folder / "data" / TEST
-    arms = arms_of(size)
-    dice = {}
-    validation = {}
-    for name in (*arms, NNUNET):
-        stored = folder / f"{name}.json"
-        if is_among(name, wanted) and not stored.exists():
-            if name == NNUNET:
-                _train_nnunet(size, sites, test, folder / name)
-            else:
-                _train_federation(arms[name], sites, test, folder / name)
-            stored.write_text(json.dumps(dice_by_patient(test, folder / name / "found")))
-        if stored.exists():
-            dice[name] = json.loads(stored.read_text())
-            validation[name] = _validation_dice(folder / name)
-    yield from _compared("validation", validation)
-    yield from _compared("test", dice)
+    if name == NNUNET:
+        _train_nnunet(size, sites, test, own)
+    else:
+        _train_federation(arms_of(size)[name] | {"seed": seed}, sites, test, own)
+    score = dice_by_patient if size.side else scorer.dice_by_patient
+    return {"validation": _validation_dice(own), "test": score(test, own / "found")}
 
 
 def _compared(part: str, dice: Mapping[str, Mapping[str, float]]) -> Iterator[Row]:
-    """Yield each arm's mean over the patients, and the paired differences with their 95 % intervals."""
-    for name, scores in dice.items():
-        yield Row(f"{part} Dice: {name}", fmean(scores.values()))
+    """Yield the differences between arms, paired by patient, with their 95% CIs."""
     for first, second, least in _TARGETS:
         if dice.keys() >= {first, second}:
             differences = [score - dice[second][patient] for patient, score in dice[first].items()]
@@ -156,11 +195,11 @@ def _train_federation(settings: Mapping[str, Any], sites: Sites, test: Path, fol
 def _train_nnunet(size: Size, sites: Sites, test: Path, folder: Path) -> None:
     """Train on the cases that the sites train on, with the width, the batch and the steps of the longest arm."""
     task: dict[str, Any] = {
-        "configuration": "2d",
-        "labels": len(LABELS),
+        "configuration": "2d" if size.side else "3d_fullres",
+        "labels": len(LABELS) if size.side else max(hippocampus_volumes.LABELS.values()),
         "narrowing": FULL_FILTERS // size.filters[0],
         "batch_size": size.batch_size,
-        "steps": size.rounds * _ROUND_STEPS * len(sites),
+        "steps": size.rounds * size.steps * len(sites),
         "device": size.device,
         "training": [],
         "validation": [],
@@ -170,6 +209,5 @@ def _train_nnunet(size: Size, sites: Sites, test: Path, folder: Path) -> None:
         cases = find_cases(site).cases
         for case, part in zip(cases, divide(site, cases, DATA, seed=0), strict=True):
             task[part].append(files_of(case))
-    folder.mkdir(exist_ok=True)
     (folder / "task.json").write_text(json.dumps(task))
     cpu_seconds("-m", "bench.accuracy.nnunet_pooled", folder, OMP_NUM_THREADS="1")

@@ -28,9 +28,9 @@ from fedward_imaging.segmentation.networks import build_network
 from fedward_imaging.segmentation.training import train
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.device import half_precision, prepare_device
-from fedward_imaging.training.stepping import Precision
+from fedward_imaging.training.stepping import Precision, build_optimizer
 from fedward_node.trainer import gpu_usage
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Optimizer, Plan
 
 _SAMPLE_EVERY_S = 1.0
 
@@ -70,6 +70,7 @@ def rows(size: str = "real") -> Iterator[Row]:
     yield Row(f"crops of {' x '.join(map(str, plan.training.patch))} in a step", plan.training.batch_size)
     with tempfile.TemporaryDirectory(prefix="fedward-bench-") as folder:
         cases = load_cases([DataSet(Path(folder)).of(1)], plan, threads).training * CASES
+    yield from optimizer_steps(plan, device, 1 if is_tiny else 20)
     usual = half_precision(device)
     for half in (usual, torch.float16) if usual == torch.bfloat16 else (usual,):
         name = str(half or torch.float32).removeprefix("torch.")
@@ -79,6 +80,23 @@ def rows(size: str = "real") -> Iterator[Row]:
             yield from measure(f"{name}, compiled", cases, plan, Precision(device, half), steps, compiler)
         except (TorchDynamoException, torch.OutOfMemoryError) as error:  # no job needs the compiler
             print(f"{name}, compiled: not measured, because of {type(error).__name__}", flush=True)
+
+
+def optimizer_steps(plan: Plan, device: torch.device, steps: int) -> Iterator[Row]:
+    """Time each optimiser's own step, without the passes through the network."""
+    network = build_network(plan).to(device)
+    parameters = list(network.parameters())
+    for parameter in parameters:
+        parameter.grad = torch.randn_like(parameter)
+    for name in ("AdamW", "Muon"):
+        training = plan.training.model_copy(update={"optimizer": Optimizer(name=name)})
+        optimizer = build_optimizer(network, [{"params": parameters}], training, 1e-4)
+        ends = []
+        for _ in range(1 + steps):  # the first step allocates the optimiser's state
+            optimizer.step()
+            torch.get_device_module(device).synchronize()
+            ends.append(time.perf_counter())
+        yield Row(f"the optimiser {name} alone", (ends[-1] - ends[0]) / steps, "s")
 
 
 def measure(
