@@ -6,14 +6,11 @@ adds up the voxels one by one in float32, which is wrong by a tenth of a standar
 
 from __future__ import annotations
 
+import copy
 from typing import Any
 
 import torch
 from torch.autograd.function import once_differentiable
-from torch.nn import functional
-
-_jit: Any = torch.jit
-"""These functions lack annotations, and TorchScript cannot parse the comments that would silence mypy."""
 
 
 def keep_channels_last(network: torch.nn.Module) -> None:
@@ -25,15 +22,17 @@ def keep_channels_last(network: torch.nn.Module) -> None:
 
 class _InstanceNorm3d(torch.nn.InstanceNorm3d):
     def forward(self, input: torch.Tensor) -> torch.Tensor:  # noqa: A002 - PyTorch's name
-        is_exported = _jit.is_scripting() or _jit.is_tracing()
-        if is_exported or not input.is_cpu or input.dtype != torch.float32:
-            return functional.instance_norm(input, weight=self.weight, bias=self.bias, eps=self.eps)
-        return self._normalise(input)
-
-    @torch.jit.unused
-    def _normalise(self, volumes: torch.Tensor) -> torch.Tensor:
-        normalised: torch.Tensor = _Normalise.apply(volumes, self.weight, self.bias, self.eps)  # type: ignore[no-untyped-call]
+        is_traced = torch.jit.is_tracing()  # type: ignore[attr-defined, no-untyped-call]
+        if is_traced or not input.is_cpu or input.dtype != torch.float32:
+            return super().forward(input)
+        normalised: torch.Tensor = _Normalise.apply(input, self.weight, self.bias, self.eps)  # type: ignore[no-untyped-call]
         return normalised
+
+    def __prepare_scriptable__(self) -> torch.nn.Module:
+        """Return PyTorch's own layer with the same parameters, which `torch.jit.script` then uses instead."""
+        plain = copy.copy(self)
+        plain.__class__ = torch.nn.InstanceNorm3d  # type: ignore[assignment]
+        return plain
 
 
 class _Normalise(torch.autograd.Function):
