@@ -16,6 +16,7 @@ __all__ = [
     "VERSIONS",
     "each_since",
     "environment",
+    "newest_since",
     "run_command",
     "run_python",
     "since",
@@ -33,6 +34,12 @@ def each_since(version: str) -> list:
     """Return these versions as a test's parameters. CI takes the oldest and the newest; the others are `thorough`."""
     versions = since(version)
     return [pytest.param(each, marks=pytest.mark.thorough if each in versions[1:-1] else ()) for each in versions]
+
+
+def newest_since(version: str) -> list:
+    """Return these versions as the parameters of a test that trains. CI takes only the newest."""
+    *earlier, newest = since(version)
+    return [*(pytest.param(each, marks=pytest.mark.thorough) for each in earlier), newest]
 
 
 def unpacked(release: str) -> Path:

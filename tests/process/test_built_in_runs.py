@@ -82,7 +82,7 @@ def test_an_automatic_run_that_a_release_began_is_finished(kept, release):
 
 @pytest.mark.extended
 @pytest.mark.usefixtures("segmentation_server")
-@pytest.mark.parametrize("version", releases.each_since("0.8.0"))
+@pytest.mark.parametrize("version", releases.newest_since("0.8.0"))
 def test_an_automatic_run_of_unequal_sites_with_secure_aggregation_is_finished(kept, version):
     sizes = {"north": 12, "south": 6, "west": 5}
     sites = [write_site(kept.path / name, [f"{name}{each}" for each in range(size)]) for name, size in sizes.items()]

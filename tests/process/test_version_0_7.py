@@ -31,7 +31,7 @@ def scores_of(out):
 
 @pytest.mark.usefixtures("segmentation_server")
 @pytest.mark.parametrize("write_sites", [given_sites, copied_sites])
-@pytest.mark.parametrize("version", [pytest.param("0.7.0", marks=pytest.mark.thorough), *releases.each_since("0.8.0")])
+@pytest.mark.parametrize("version", releases.newest_since("0.7.0"))
 def test_its_trainings_keep_their_scores_and_the_missing_ones_get_the_same_test_cases(kept, write_sites, version):
     out = kept.path / "out"
     command = ("compare", *write_sites(kept.path), "--test-fraction=0.3", "--out", out)

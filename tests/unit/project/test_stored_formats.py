@@ -13,6 +13,7 @@ import pytest
 import yaml
 from hack.federation import helm
 from tests import releases
+from tests.unit.imaging.datasets.sites import split_of
 from tests.unit.imaging.datasets.test_record import entries
 from tests.unit.protocol.test_job_token import KEY, NOW, job_token
 
@@ -23,11 +24,12 @@ from fedward_cli.study.checked_records import local_records
 from fedward_imaging.survey import survey
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_operator.site.statistics_store import StatisticsStore
 from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 from fedward_protocol.encodings.patches import apply_patches
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.job_token import Budget, PatientBudget, verify
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Fold, Plan
 from fedward_protocol.privacy.composition import JobLoss
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile
@@ -122,12 +124,40 @@ write_site(out / "divided")
 (out / "divided/opt-out.txt").write_text("eve")
 split_dataset(out / "divided", out / "sites", sites=2)
 """
+FOLDS_AND_HELD_STATISTICS = """
+import asyncio
+from fedward_protocol.plan import Fold
+from tests.unit.imaging.datasets.sites import nnunet, split_of
+from tests.unit.operator.site.test_held_statistics import Hospital
+
+nnunet(out / "folded", [f"case{number}" for number in range(9)])
+folds = [split_of(out / "folded", fold=Fold(number=number, count=3)) for number in (1, 2, 3)]
+(out / "folds.json").write_text(json.dumps([[each.validation, each.test] for each in folds]))
+
+async def share():
+    from fedward_operator.api.policy import InspectedDataset
+    from fedward_operator.site.statistics_store import StatisticsStore
+
+    class Secrets:
+        async def read(self, name):
+            return {}
+        async def write(self, name, files):
+            (out / name).write_text(json.dumps({key: value.decode() for key, value in files.items()}))
+
+    hospital = Hospital()
+    await hospital.inspect(60, ill=18)
+    await hospital.inspect(59, ill=17)
+    await StatisticsStore(Secrets()).store(map(InspectedDataset.model_validate, hospital.status["datasets"]))
+
+asyncio.run(share())
+"""
 WRITERS = {
     "early 0.1.0": INVITATION,
     "0.1.0": TOKEN_LEDGER_AND_PLANS,
     "0.2.0": PACKED,
     "0.7.0": RESERVATION,
     "0.8.0": CHECKED_CASES_AND_COPIES,
+    "0.9.0": FOLDS_AND_HELD_STATISTICS,
 }
 """The code that writes the formats which exist since a version."""
 
@@ -286,3 +316,24 @@ def test_copied_sites_stay_usable_until_their_source_gets_another_opt_out(writte
     assert [each.reason for each in changed_sources(sites, tmp_path)] == ["ResultOutdated"]
     with pytest.raises(InputError, match="opt-outs"):
         check_copies(sites)
+
+
+@pytest.mark.parametrize("version", releases.each_since("0.9.0"))
+def test_each_fold_has_the_patients_that_the_release_gave_it(written, version):
+    folds = [split_of(written(version) / "folded", fold=Fold(number=number, count=3)) for number in (1, 2, 3)]
+    then = json.loads((written(version) / "folds.json").read_text())
+    assert [[list(each.validation), list(each.test)] for each in folds] == then
+
+
+@pytest.mark.parametrize("version", releases.each_since("0.9.0"))
+async def test_held_statistics_are_read_whole(written, version):
+    class Secrets:
+        async def read(self, name):
+            return json.loads((written(version) / name).read_text())
+
+    then = json.loads((await Secrets().read("fedward-statistics"))["statistics"])["brats"]
+
+    held = (await StatisticsStore(Secrets()).load())["brats"]
+
+    assert (held.patients, held.held) == (60, True)
+    assert held.model_dump(mode="json", by_alias=True, exclude_unset=True) == then
