@@ -142,6 +142,14 @@ class Installation:
         site = self.sites[name]
         self._upgrade(site.cluster, "fedward-site", "fedward-site", site.namespace, *more)
 
+    def replace_policy(self, name: str, spec: Mapping[str, Any]) -> None:
+        """`helm upgrade` at a hospital with another policy, of whose predecessor no field stays."""
+        site = self.sites[name]
+        where = ("-n", site.namespace)
+        values = json.loads(site.cluster.command("helm", "get", "values", "fedward-site", *where, "-o", "json"))
+        upgrade = ("upgrade", "fedward-site", str(ROOT / "charts/fedward-site"), *where, "--wait", "-f", "-")
+        site.cluster.command("helm", *upgrade, given=json.dumps(values | {"policy": spec}))
+
     def _upgrade(self, cluster: Cluster, release: str, chart: str, namespace: str, *more: str) -> None:
         upgrade = ("upgrade", release, str(ROOT / "charts" / chart), "-n", namespace, "--reset-then-reuse-values")
         cluster.command("helm", *upgrade, "--wait", *more)

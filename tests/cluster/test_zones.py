@@ -6,7 +6,6 @@ import itertools
 import sys
 
 import pytest
-import yaml
 from hack.federation.commands import kubectl_of
 from hack.federation.operators import GROUP, Federation, end_pod, install_crds, make
 from hack.kube.build import MISSING, binaries
@@ -15,7 +14,7 @@ from hack.kube.waiting import wait_until
 from hack.kube.zones import add_disk, add_node, claims_of, remove_nodes, zonal_cluster
 from tests.cluster.test_automatic_job import end_inspection
 from tests.cluster.test_inspections import policy_of
-from tests.tutorials import yaml_blocks
+from tests.documented import documented_job, documented_policy
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_cli.cluster.gpu_check import blocking_taints
@@ -28,14 +27,6 @@ pytestmark = pytest.mark.cluster
 
 SYSTEM = ("system-1", "system-2")
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
-
-
-def documented_policy():
-    return yaml.safe_load(yaml_blocks("how-to/hospital-admin.md", "Policy")[0])["policy"]
-
-
-def documented_job():
-    return next(yaml.safe_load(block) for block in yaml_blocks("../README.md") if "kind: FederatedJob" in block)
 
 
 class Cluster:

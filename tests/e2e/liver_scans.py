@@ -6,6 +6,7 @@ import nibabel
 import numpy as np
 import pydicom
 from hack.dicom_files import write_rtstruct, write_seg, write_series
+from scipy import ndimage
 
 PATIENTS = 8
 SHAPE = (64, 64, 8)
@@ -20,6 +21,13 @@ def draw(seed):
     return (np.where(liver, 100, -100) + random.normal(0, 15, SHAPE)).astype(np.int16), liver
 
 
+def draw_distinct(seed):
+    """Return such a scan with a texture of its own, so that no two patients count as near-duplicates."""
+    image, liver = draw(seed)
+    texture = ndimage.gaussian_filter(np.random.default_rng(seed).normal(size=SHAPE), (2, 2, 0.5))
+    return (image + 40 * texture / texture.std()).astype(np.int16), liver
+
+
 def write_export(folder):
     """Write patients whose labels are DICOM-SEG and RTSTRUCT in turn."""
     for number in range(PATIENTS):
@@ -30,12 +38,12 @@ def write_export(folder):
         write_labels(patient / "labels.dcm", series, {name: liver})
 
 
-def write_nifti(folder):
+def write_nifti(folder, seeds=range(100, 100 + PATIENTS), draw=draw):
     """Write other patients in nnU-Net's layout."""
     for part in ("imagesTr", "labelsTr"):
         (folder / part).mkdir(parents=True)
-    for number in range(PATIENTS):
-        image, liver = draw(100 + number)
+    for number, seed in enumerate(seeds):
+        image, liver = draw(seed)
         nibabel.save(nibabel.Nifti1Image(image, AFFINE), folder / f"imagesTr/case{number}_0000.nii.gz")
         nibabel.save(nibabel.Nifti1Image(liver.astype(np.uint8), AFFINE), folder / f"labelsTr/case{number}.nii.gz")
     description = {"channel_names": {"0": "CT"}, "labels": {"background": 0, "liver": 1}, "file_ending": ".nii.gz"}

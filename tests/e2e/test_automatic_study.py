@@ -1,4 +1,4 @@
-"""From `helm install` to a trained model, by the documented commands, on two clusters of real containers."""
+"""The README's job under the manual's policy, from `helm install` to the report, on two clusters of containers."""
 
 from __future__ import annotations
 
@@ -6,18 +6,25 @@ import hashlib
 import json
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from hack.federation.installation import HUB_PORT, RESEARCH, ended, example, pods, scrape, volume, wait_for_no_objects
+from hack.federation.installation import HUB_PORT, RESEARCH, ended, pods, policy, scrape, volume, wait_for_no_objects
 from hack.federation.prometheus import Prometheus
 from hack.kube.waiting import wait_until
 from mlflow import MlflowClient
+from tests.documented import documented_command, documented_job, documented_policy
+from tests.e2e import liver_scans
 from tests.monitoring.prometheus import queries
 
 pytestmark = pytest.mark.e2e
 
-JOB = "brain-tumour"
+JOB = documented_job()["metadata"]["name"]
+DATASET = documented_job()["spec"]["data"]["dataset"]
+PATIENTS = {"north": 30, "south": 25, "west": 25}
+ROUNDS = 6
 UPDATE_NBYTES = 560_000
 
 
@@ -28,11 +35,66 @@ def prometheus(federation):
 
 
 @pytest.fixture(scope="module")
-def trained(federation, prometheus, mlflow):
-    """The example job after its end; its MLflow server was down during the first rounds."""
+def hospitals(federation):
+    """The three hospitals under the manual's policy. Afterwards they have their earlier one."""
+    documented = documented_policy()
+    (dataset,) = documented["datasets"]
+    dataset["until"] = f"{datetime.now(UTC).year + 1}-12-31"  # the manual asks for the reader's own date
+    claim = dataset["volume"]["persistentVolumeClaim"]["claimName"]
+
+    def offer(site):
+        first = 100 * list(PATIENTS).index(site.name)
+        seeds = range(first, first + PATIENTS[site.name])
+        liver_scans.write_nifti(new_volume(site, claim), seeds, liver_scans.draw_distinct)
+        # All hospitals share this machine, so none can reserve three cores.
+        federation.replace_policy(site.name, documented | {"limits": policy(site)["limits"]})
+
+    def withdraw(site):
+        federation.replace_policy(site.name, policy(site))
+        site.cluster.kubectl("delete", "pvc", claim, "-n", site.namespace, "--wait=false")
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(offer, federation.sites.values()))
+        yield federation.sites.values()
+        list(pool.map(withdraw, federation.sites.values()))
+
+
+def new_volume(site, name):
+    """Create a claim, and return the folder of its volume."""
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "100Mi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+    site.cluster.kubectl("apply", "-n", site.namespace, "-f", "-", manifest=claim)
+    site.cluster.kubectl("wait", "pvc", name, "-n", site.namespace, "--for=jsonpath={.status.phase}=Bound")
+    return volume(site.cluster, site.namespace, name)
+
+
+def shortened_job(**more):
+    """Return the README's job for this federation's hospitals, with a short training on CPUs."""
+    job = documented_job()
+    spec = job["spec"]
+    del spec["resources"]["gpu"]
+    assert len(spec["sites"]["names"]) == len(PATIENTS)
+    spec["sites"]["names"] = list(PATIENTS)
+    spec |= {"rounds": {"count": ROUNDS}, "training": {"localSteps": 8}, **more}
+    return job
+
+
+def approve(federation, site):
+    asked = ("get", "sjob", "-n", site.namespace, "-o", "jsonpath={.items[*].status.conditions[*].reason}")
+    wait_until(f"{site.name} is asked", lambda: site.cluster.kubectl(*asked), is_it=lambda seen: "Approval" in seen)
+    assert pods(site.cluster, site.namespace, "trainer") == []
+    arguments = documented_command("approve")
+    arguments[arguments.index("-n") + 1] = site.namespace
+    federation.fedward(site.cluster, *arguments, "--yes")
+
+
+@pytest.fixture(scope="module")
+def trained(federation, hospitals, prometheus, mlflow):
+    """The job after its end; its MLflow server was down during the first rounds."""
+    counted_cases = f"jsonpath={{.items[*].status.cases.{DATASET}}}"
     wait_until(
         "all are connected, and their cases are counted",
-        lambda: federation.hub.kubectl("get", "fsite", "-o", "jsonpath={.items[*].status.cases.brats}").split(),
+        lambda: federation.hub.kubectl("get", "fsite", "-o", counted_cases).split(),
         is_it=lambda counts: len(counts) == 3,
     )
     user, _, password = mlflow.password.partition(":")
@@ -41,7 +103,10 @@ def trained(federation, prometheus, mlflow):
     federation.hub.plane.request("POST", f"/api/v1/namespaces/{RESEARCH}/secrets", secret)
     prometheus.start()
     started = time.monotonic()
-    federation.apply(JOB, tracking={"mlflow": {"uri": mlflow.address, "secretName": "ada"}})
+    job = shortened_job(tracking={"mlflow": {"uri": mlflow.address, "secretName": "ada"}})
+    federation.hub.kubectl("apply", "-f", "-", manifest=job)
+    for site in hospitals:
+        approve(federation, site)
     federation.wait_for_round(JOB, 1)
     federation.seconds["kubectl apply to first round open"] = time.monotonic() - started
     opened = time.monotonic()
@@ -50,7 +115,7 @@ def trained(federation, prometheus, mlflow):
     federation.wait_for_round(JOB, 5)
     prometheus.moment = time.time()
     status = federation.wait_for_end(JOB)
-    federation.seconds["a round on the cluster"] = (time.monotonic() - opened) / example()["spec"]["rounds"]["count"]
+    federation.seconds["a round on the cluster"] = (time.monotonic() - opened) / ROUNDS
     assert ended(status) == "Completed", (status, federation.hub.kubectl("get", "fjob,sjob,pods", "-A", "-o", "wide"))
     return federation, status
 
@@ -59,7 +124,7 @@ def test_every_hospital_is_connected_with_its_number_of_cases(trained):
     federation, _ = trained
     federation.wait_until_connected()
     found = json.loads(federation.hub.kubectl("get", "fsite", "north", "-o", "json"))["status"]
-    assert found["cases"] == {"brats": 26}
+    assert found["cases"] == {DATASET: PATIENTS["north"]}
     assert found["gpus"] == 1
 
 
@@ -80,7 +145,7 @@ def test_the_model_is_trained_with_the_data_of_every_hospital(trained):
     _, status = trained
     assert (status["round"], status["rounds"]) == (6, 6)
     assert status["metrics"]["dice"] > 0.55
-    assert {site["name"]: site["samples"] for site in status["sites"]} == {"north": 20, "south": 10, "west": 4}
+    assert not any(site.get("samples") for site in status["sites"]), "secure aggregation masks these too"
     assert all(site["metrics"]["dice"] > 0.4 for site in status["sites"])
 
 
@@ -179,13 +244,13 @@ def test_doctor_finds_nothing_wrong(trained):
 
 def test_a_researcher_watches_the_job_and_downloads_its_report(trained, tmp_path):
     federation, _ = trained
-    hub, where = federation.hub, (JOB, "-n", RESEARCH)
-    assert f"{JOB}: Completed, round 6/6" in federation.fedward(hub, "watch", *where)
+    hub = federation.hub
+    assert f"{JOB}: Completed, round 6/6" in federation.fedward(hub, *documented_command("watch"))
 
-    federation.fedward(hub, "report", *where, "--out", str(tmp_path))
+    federation.fedward(hub, *documented_command("report")[:-1], str(tmp_path))
     result = json.loads((tmp_path / "result.json").read_text())
     assert (result["state"], result["roundsDone"]) == ("Completed", 6)
-    assert {each["name"]: each["trainingCases"] for each in result["sites"]} == {"north": 20, "south": 10, "west": 4}
+    assert {each["site"] for each in result["scores"] if each["split"] == "test"} >= PATIENTS.keys()
     assert hashlib.sha256((tmp_path / "model.safetensors").read_bytes()).hexdigest() == result["model"]["digest"]
     assert "</html>" in (tmp_path / "report.html").read_text()
     reader = ("get", "pods", "-n", RESEARCH, "-l", "fedward.io/component=reader", "-o", "name")
@@ -199,6 +264,16 @@ def test_a_deleted_job_leaves_nothing(trained):
     for site in federation.sites.values():
         wait_for_no_objects(site.cluster, site.namespace)
         wait_for_no_objects(federation.hub, site.site_namespace)
+
+
+def test_the_approval_covers_the_same_job_after_its_deletion(trained):
+    federation, _ = trained
+    federation.hub.kubectl("apply", "-f", "-", manifest=shortened_job())
+    for site in federation.sites.values():
+        wait_until(f"{site.name} starts unasked", lambda site=site: pods(site.cluster, site.namespace, "trainer"))
+    federation.hub.kubectl("delete", "fjob", JOB, "-n", RESEARCH)
+    for site in federation.sites.values():
+        wait_for_no_objects(site.cluster, site.namespace)
 
 
 def audit_folder(site):
