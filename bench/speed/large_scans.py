@@ -79,12 +79,12 @@ def peak(data: DataSet) -> Iterator[Row]:
 class DataSet:
     """Compressed CTs of a noisy phantom with two organs. They differ in their first voxel, so that none is a copy."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, scan: ScanSize = SCAN) -> None:
         self._folder = folder
         for name in ("imagesTr", "labelsTr"):
             (folder / name).mkdir()
-        image, labels = phantom()
-        affine = np.diag([*SCAN.spacing, 1])
+        image, labels = phantom(scan)
+        affine = np.diag([*scan.spacing, 1])
         content = nibabel.Nifti1Image(image, affine).to_bytes()
         start = len(content) - image.nbytes
         self._header = content[:start]
@@ -103,13 +103,13 @@ class DataSet:
         return self._folder
 
 
-def phantom() -> tuple[np.ndarray, np.ndarray]:
+def phantom(scan: ScanSize = SCAN) -> tuple[np.ndarray, np.ndarray]:
     random = np.random.default_rng(0)
-    image = np.empty(SCAN.shape, np.int16, order="F")
-    labels = np.zeros(SCAN.shape, np.uint8, order="F")
-    x, y = np.ogrid[: SCAN.shape[0], : SCAN.shape[1]]
+    image = np.empty(scan.shape, np.int16, order="F")
+    labels = np.zeros(scan.shape, np.uint8, order="F")
+    x, y = np.ogrid[: scan.shape[0], : scan.shape[1]]
     body = np.where(((x - 256) / 230) ** 2 + ((y - 256) / 170) ** 2 < 1, 30, -1000)
-    for z in range(SCAN.shape[2]):
+    for z in range(scan.shape[2]):
         labels[((x - 330) / 110) ** 2 + ((y - 260) / 95) ** 2 + ((z - 190) / 55) ** 2 < 1, z] = 1
         labels[((x - 130) / 45) ** 2 + ((y - 210) / 55) ** 2 + ((z - 200) / 35) ** 2 < 1, z] = 2
         image[..., z] = body + 40 * labels[..., z] + 15 * random.standard_normal(body.shape, np.float32)

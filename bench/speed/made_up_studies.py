@@ -10,12 +10,12 @@ import numpy as np
 from PIL import Image
 
 
-def write_volumes(folder: Path, count: int, random: np.random.Generator) -> None:
-    """Write noisy volumes of 16³ voxels with a bright box, and its mask."""
+def write_volumes(folder: Path, count: int, random: np.random.Generator, side: int = 16) -> None:
+    """Write noisy cubes of voxels with a bright box, and its mask."""
     for part in ("imagesTr", "labelsTr"):
         (folder / part).mkdir(parents=True)
     for number in range(count):
-        mask = np.zeros((16, 16, 16), np.uint8)
+        mask = np.zeros((side, side, side), np.uint8)
         mask[tuple(slice(start, start + random.integers(4, 8)) for start in random.integers(1, 8, 3))] = 1
         scan = (random.normal(300, 40, mask.shape) + 80.0 * mask).astype(np.int16)
         for name, voxels in ((f"imagesTr/p{number:04}_0000", scan), (f"labelsTr/p{number:04}", mask)):

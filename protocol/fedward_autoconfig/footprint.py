@@ -94,8 +94,9 @@ def scoring_bytes(voxels: int) -> int:
 
 
 def classification_footprint(scan: ScanSize, plan: Plan) -> Footprint:
-    """Return the memory for turning a scan into a classifier's pictures. Disk and time are not estimated."""
-    return Footprint(scan.voxels * (_IMAGE * len(plan.data.modalities) + _BESIDE_IMAGE))
+    """Return the memory and time for turning a scan into a classifier's pictures. Disk space is not estimated."""
+    channels = len(plan.data.modalities)
+    return Footprint(scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE), cpu_s=channels * _READING_S * scan.voxels)
 
 
 def segmentation_footprint(scan: ScanSize, plan: Plan, nonzero_fraction: float = 1.0) -> Footprint:
@@ -136,5 +137,10 @@ def target_spacing(plan: Plan) -> list[float | None]:
 
 def resampled_voxels(scan: ScanSize, plan: Plan) -> int:
     """Return about how many voxels a scan has at the plan's spacing."""
+    return math.prod(resampled_shape(scan, plan))
+
+
+def resampled_shape(scan: ScanSize, plan: Plan) -> tuple[int, ...]:
+    """Return about the shape that a scan has at the plan's spacing."""
     axes = zip(scan.shape, scan.spacing, target_spacing(plan), strict=False)
-    return math.prod(max(1, round(length * own / (target or own))) for length, own, target in axes)
+    return tuple(max(1, round(length * own / (target or own))) for length, own, target in axes)

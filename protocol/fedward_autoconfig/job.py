@@ -17,6 +17,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.estimate.choices import choose_from_estimate
 from fedward_autoconfig.inputs.combined_statistics import combine_statistics
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
@@ -50,6 +51,7 @@ def configure(
     starts_from_resnet: bool = False,
     kept: Collection[str] = (),
     site_sizes: Collection[SiteSize] = (),
+    shares_machine: bool = False,
 ) -> Configuration:
     """Complete a job of a built-in task.
 
@@ -66,6 +68,7 @@ def configure(
         starts_from_resnet: Whether the weights of `model.initial` are known to be those of a ResNetUNet.
         kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
         site_sizes: The size and the `minCases` of each training site. Without them, the rules count on a validation.
+        shares_machine: Whether all sites run on one machine, so that a round takes as long as all of them together.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -89,7 +92,9 @@ def configure(
     (draft.get("model") or {}).pop("auto", None)
 
     pool = combine_statistics({name: draft.usable(site) for name, site in statistics.items()})
-    rules_of(task_of_job(task, has_targets=False)).configure(draft, pool, memory_gib)
+    built_in = task_of_job(task, has_targets=False)
+    rules_of(built_in).configure(draft, pool, memory_gib)
+    choose_from_estimate(draft, pool, built_in.name, shares_machine=shares_machine)
     complete_algorithm(draft)
     return Configuration(draft.spec, tuple(draft.choices))
 

@@ -194,6 +194,13 @@ The entry of a package also covers those of its modules that have no entry of th
 RENAMED: dict[str, str] = {
     "fedward_cli.folders.trained_model.sites_that_trained": "fedward_cli.folders.model_history.sites_that_trained",
     "fedward_cli.local.cohorts.scored_after_training": "fedward_cli.local.overlap_warnings.scored_after_training",
+    "fedward_cli.jobs.duration.trains_only_a_linear_head": (
+        "fedward_autoconfig.estimate.costs.trains_only_a_linear_head"
+    ),
+    "fedward_autoconfig.duration.MOST_SPEEDUP": "fedward_autoconfig.estimate.costs.MOST_SPEEDUP",
+    "fedward_autoconfig.duration.trains_only_a_linear_head": (
+        "fedward_autoconfig.estimate.costs.trains_only_a_linear_head"
+    ),
     "fedward_imaging.survey.drawings.blank_slices": "fedward_imaging.damage.missing_slices.blank_slices",
     "fedward_autoconfig.classification.configure_classification": (
         "fedward_autoconfig.classification.rules.configure_classification"

@@ -16,6 +16,7 @@ from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Connections
+from fedward_server.pace import rounds_left_s, scoring_left_s
 from fedward_server.state import JobState, Phase, Step
 
 MOST_FILTERS = 64
@@ -311,6 +312,10 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         # A median, so that one round which has waited for an outage or in a queue does not set the pace.
         status.round_seconds = median_low(each.seconds for each in state.recent_rounds)
         status.slowest_site = mode(each.slowest_site for each in reversed(state.recent_rounds))
+        status.closed_rounds_seconds = state.closed_rounds_s
+        status.rounds_left_seconds = rounds_left_s(state)
+        if (scoring_s := scoring_left_s(state)) is not None:
+            status.scoring_left_seconds = scoring_s
     if state.latest is not None:
         status.latest.CopyFrom(model_ref(state.latest))
     if state.best is not None:

@@ -55,6 +55,18 @@ class TimedRound:
 
     seconds: float
     slowest_site: str
+    scoring_s: float = 0.0
+    """How much shorter the round would have been without validation and label check."""
+
+
+@dataclass(frozen=True, slots=True)
+class TimedValidation:
+    """The slowest site's validation of a model, with any label check. `cases` is 0 if its scores were withheld."""
+
+    site: str
+    model_round: int
+    seconds: float
+    cases: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +190,9 @@ class JobState:
     recent_rounds: tuple[TimedRound, ...] = ()
     has_test_scores: bool = False
     """Whether any site's test has contained a score."""
+    closed_rounds_s: float = 0.0
+    """The seconds of all rounds that have ended."""
+    timed_validation: TimedValidation | None = None
 
     @property
     def awaits_samples(self) -> bool:
@@ -473,7 +488,7 @@ def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
 
 def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     if state.closed is not None:  # only now, because a round with secure aggregation may be closed again
-        state = _score_round(state, state.closed)
+        state = _time_round(_score_round(state, state.closed), state.closed, event.at)
     state = replace(state, latest=event.model, previous=state.latest, best=state.best or event.model)
     if event.model.round == 0:
         return replace(state, initial=event.model)
@@ -499,20 +514,32 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
         closed=None,
         sites=sites,
         conducts={**state.conducts, **conducts},
-        recent_rounds=_with_closed_round(state, event.at),
     )
     return _start_masking(state)
 
 
-def _with_closed_round(state: JobState, now: float) -> tuple[TimedRound, ...]:
-    """Return the recent rounds, followed by the one whose model is made `now`."""
-    if state.closed is None or not state.arrivals:
-        return state.recent_rounds
-    last_arrival = max(state.arrivals.values(), key=lambda update: update.at)
-    awaited = state.closed.missing if state.closed.at - last_arrival.at > _PROMPT_S else ()
+def _time_round(state: JobState, closed: events.RoundClosed, now: float) -> JobState:
+    """Add the times of the round whose model is made `now`."""
+    updates = state.arrivals.values()
+    if not updates:
+        return state
+    last_arrival = max(updates, key=lambda update: update.at)
+    awaited = closed.missing if closed.at - last_arrival.at > _PROMPT_S else ()
     slowest = next(iter(awaited), last_arrival.site)
     timed = TimedRound(max(0.0, now - state.opened_at), slowest)
-    return (*state.recent_rounds, timed)[-_TIMED_ROUNDS:]
+
+    # Other programs need not report where their validation ends and their training begins.
+    scored = [each for each in updates if 0 < each.report.evaluate_seconds <= timed.seconds]
+    if scored and state.plan.model.is_built_in:
+        scoring = {each.site: each.report.evaluate_seconds for each in scored}
+        unscored_end = max(each.at - scoring.get(each.site, 0) for each in updates)
+        timed = replace(timed, scoring_s=last_arrival.at - unscored_end)
+        longest = max(scored, key=lambda update: update.report.evaluate_seconds)
+        cases = max((mean.count for mean in longest.report.metrics.values()), default=0)
+        validation = TimedValidation(longest.site, closed.round - 1, longest.report.evaluate_seconds, cases)
+        state = replace(state, timed_validation=validation)
+    recent = (*state.recent_rounds, timed)[-_TIMED_ROUNDS:]
+    return replace(state, recent_rounds=recent, closed_rounds_s=state.closed_rounds_s + timed.seconds)
 
 
 def _end_training(state: JobState, event: events.BudgetsSpent) -> JobState:

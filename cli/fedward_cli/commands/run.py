@@ -230,6 +230,7 @@ def _show_plan_of_hub(name: Path | None, namespace: str, output: Format, width: 
     document: dict[str, object] = {"plan": shown_plan(read_plan(job, kubectl))}
     if duration := status_of_job(job).get("duration"):
         document["estimatedDuration"] = duration["message"]
+        document["estimatedSites"] = duration.get("sites", [])
     if outlook := status_of_job(job).get("outlook"):
         document["outlook"] = outlook
     if choices := status_of_job(job).get("choices"):

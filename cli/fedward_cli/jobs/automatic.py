@@ -110,6 +110,7 @@ def configure_job(
         earlier=job.earlier,
         obstacles=obstacles,
         sizes=replace(job, site_data=found).site_sizes(),
+        shares_machine=runs_here,
     )
     try:
         is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)

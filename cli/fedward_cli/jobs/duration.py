@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 
-from fedward_autoconfig.duration import MOST_SPEEDUP, SPREAD, SiteWork, assumed_speed, show_estimate, site_work
-from fedward_autoconfig.duration import trains_only_a_linear_head as trains_only_a_linear_head  # its released path
+from fedward_autoconfig.duration import SPREAD, SiteWork, assumed_speed, show_estimate, show_phases, site_work
+from fedward_autoconfig.estimate.costs import GPU, MOST_SPEEDUP, ONE_CORE
+from fedward_autoconfig.estimate.phases import Phase, estimate_site
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
@@ -55,6 +56,17 @@ def estimated_duration(plan: Plan, found: SiteData | None) -> str:
     cores = machine.cores()
     span = show_estimate(cpu_s / SPREAD, cpu_s * SPREAD)
     return f"{span} on {cores} CPU core{'s' * (cores > 1)} of this machine{cause}"
+
+
+def estimated_phases(plan: Plan, found: SiteData) -> dict[str, str]:
+    """Return the section `estimatedPhases` of `fedward plan`: the share of each phase in a site's time."""
+    cards = machine.site_cards(plan)
+    shares = {}
+    for site, statistics in found.before_split(plan.data.test_share).items():
+        hardware = GPU if site in cards else ONE_CORE
+        if estimate := estimate_site(plan, statistics, hardware, is_external=plan.is_external(site)):
+            shares[site] = show_phases(estimate.phases | {Phase.TRANSFERS: 0})
+    return shares
 
 
 def _cpu_seconds(plan: Plan, work: Mapping[str, SiteWork]) -> float | None:

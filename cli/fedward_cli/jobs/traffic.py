@@ -60,11 +60,11 @@ def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filte
     noisy = [any(isinstance(each, GaussianNoise | SparseVector) for each in filters) for filters in chains]
     shared = layout.offsets.keys() - unshared_tensors(layout, plan.model)
     if plan.aggregation.is_secure:
-        uploads = [sum(layout.spec(name).nbytes for name in shared)] * len(chains)
+        uploads = [sum(layout.spec(name).nbytes for name in shared - model.tied)] * len(chains)
     else:
         encoding = plan.transport.encoding
         uploads = [_nbytes(model, each, encoding, has_noise=noise) for each, noise in zip(updates, noisy, strict=True)]
-    download = _download(plan, model, updates, has_noise=any(noisy))
+    download = _download(plan, model, updates, has_noise=any(noisy) and not plan.aggregation.is_secure)
     total = len(plan.sites) * layout.nbytes + plan.rounds.count * sum(upload + download for upload in uploads)
     section = {
         "firstModel": decimal(layout.nbytes),

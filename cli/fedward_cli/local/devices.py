@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from fedward_autoconfig.duration import trains_only_a_linear_head
+from fedward_autoconfig.estimate.costs import trains_only_a_linear_head
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs import machine

@@ -11,7 +11,7 @@ from typing import Any
 
 from fedward import forkserver, tensor_roles
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.duration import estimated_duration
+from fedward_cli.jobs.duration import estimated_duration, estimated_phases
 from fedward_cli.jobs.findings import SiteData, in_full
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
@@ -99,6 +99,8 @@ def _document(job: JobFile) -> dict[str, Any]:
         document["estimatedPreparation"] = estimates
     if job.site_data:
         document["estimatedDuration"] = estimated_duration(plan, job.site_data)
+        if phases := estimated_phases(plan, job.site_data):
+            document["estimatedPhases"] = phases
     document["guarantees"] = guarantees(job, plan)
     if job.configuration:
         unused = unused_fields(plan)

@@ -1,4 +1,4 @@
-"""Estimate what preparing its scans takes at each site, from the site's statistics."""
+"""Show the part of a job's estimate that concerns the preprocessing of each site's scans."""
 
 from __future__ import annotations
 
@@ -8,15 +8,12 @@ from dataclasses import dataclass
 
 from rich.filesize import decimal
 
-from fedward_autoconfig.footprint import TRAINER_BYTES, ScanSize
+from fedward_autoconfig.estimate.costs import case_footprint
+from fedward_autoconfig.estimate.phases import disk_need
+from fedward_autoconfig.footprint import TRAINER_BYTES
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.tasks import commands_of
 from fedward_operator.api.common import parse_quantity
-from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
-
-_LEAST_FRACTION = 0.01
-"""The lowest assumed share of non-zero voxels in a scan. The statistics round a smaller share to 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,25 +50,15 @@ def memory_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
 
 
 def _estimates(job: JobFile, plan: Plan) -> dict[str, _Estimate]:
-    commands = commands_of(plan)
-    if job.site_data is None or commands is None or commands.footprint is None:
+    if job.site_data is None:
         return {}
     estimates = {}
-    for site, statistics in job.site_data.statistics.items():
-        fraction = max(statistics.nonzero_fraction, _LEAST_FRACTION)
-        usual = commands.footprint(_scan(statistics, statistics.spacing, fraction), plan, fraction)
-        large = commands.footprint(_scan(statistics, statistics.fine_spacing, fraction), plan, fraction)
-        cases = statistics.cases / (1 - plan.data.test_share)  # statistics leave out the test cases
-        disk = round(cases * plan.training.cache_rate * usual.disk)
-        estimates[site] = _Estimate(TRAINER_BYTES + large.memory, disk, cases * usual.cpu_s)
+    for site, statistics in job.site_data.before_split(plan.data.test_share).items():
+        if disk := disk_need(plan, statistics):
+            memory = TRAINER_BYTES + case_footprint(plan, statistics, is_large=True).memory
+            cpu_s = statistics.cases * case_footprint(plan, statistics).cpu_s
+            estimates[site] = _Estimate(memory, disk.total, cpu_s)
     return estimates
-
-
-def _scan(statistics: Statistics, spacing: tuple[float, ...], nonzero_fraction: float) -> ScanSize:
-    """Estimate the size of a site's median scan at this spacing, including the zero background around it."""
-    widening = nonzero_fraction ** (-1 / len(spacing))
-    sides = zip(statistics.extent, spacing, strict=True)
-    return ScanSize(tuple(max(1, round(widening * length / step)) for length, step in sides), spacing)
 
 
 def _gib(nbytes: int) -> str:

@@ -36,8 +36,7 @@ class TaskCommands:
         cautions: Returns the task's own warnings about what its updates reveal without noise.
         if_untrained: Returns the task's own remedy for a job that delivers its initial model; empty if it has none.
         unused_fields: Returns the paths of fields that apply to the task, but have no effect on this plan.
-        footprint: Estimates the cost of preprocessing a scan, given its fraction of non-zero voxels; None if the task
-            has no estimate.
+        footprint: A released field that nothing reads. The job's estimate has the cost of preprocessing.
         note_data: Stores in a run's folder what prediction needs to know of the sites' datasets, given their folders
             with the largest dataset first.
         has_examples: Whether the report shows example cases, which `write_examples` of its program draws.

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fedward_autoconfig.footprint import segmentation_footprint
 from fedward_cli.records import Segmentation
 from fedward_cli.tasks.row import TaskCommands, Thresholds
 from fedward_protocol import probe
@@ -67,7 +66,6 @@ COMMANDS = TaskCommands(
     write_bundle=_write_bundle,
     prediction="a label map",
     prediction_folder="labels",
-    footprint=segmentation_footprint,
     note_data=_note_label_values,
     unused_fields=_unused_fields,
     has_examples=True,

@@ -169,6 +169,11 @@ def _licence(plan: Mapping[str, Any]) -> Iterator[str]:
 def _estimates(document: Mapping[str, Any]) -> Iterator[str]:
     if duration := document.get("estimatedDuration"):
         yield f"estimated duration: {duration}"
+    sites = document.get("estimatedSites", ())
+    if megabytes := max((site.get("trafficMegabytes", 0) for site in sites), default=0):
+        yield f"estimated traffic: up to {megabytes:,} MB at a site"
+    if gib := max((site.get("diskGibibytes", 0) for site in sites), default=0):
+        yield f"estimated disk space: up to {gib:,} Gi at a site"
     if traffic := document.get("traffic"):
         each = f"{traffic['uploadPerSiteAndRound']} up, {traffic['downloadPerSiteAndRound']} down"
         in_rounds = f"; per site and round {each}" if document["plan"]["rounds"]["count"] else ""

@@ -128,6 +128,9 @@ class DurationInStatusDict(TypedDict, total=False):
     measured: bool
     message: str
     sitesNeedingGpu: list[str]
+    remainingSeconds: int
+    phases: dict[str, int]
+    sites: list[SiteEstimateInStatusDict]
 
 
 @final
@@ -148,6 +151,14 @@ class ModelInStatusDict(TypedDict, total=False):
 class RepeatedRoundDict(TypedDict, total=False):
     round: int
     count: int
+
+
+@final
+class SiteEstimateInStatusDict(TypedDict, total=False):
+    name: str
+    seconds: int
+    trafficMegabytes: int
+    diskGibibytes: int
 
 
 @final

@@ -4,49 +4,90 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from fedward_autoconfig.duration import LONG_S, MOST_SPEEDUP, assumed_speed, show_estimate, site_work
+from fedward_autoconfig.duration import LONG_S, assumed_speed, show_estimate, show_phases, site_work
+from fedward_autoconfig.estimate.costs import GPU, Machine
+from fedward_autoconfig.estimate.phases import Phase, SiteEstimate, disk_need, estimate_site, job_phases
+from fedward_autoconfig.footprint import volume_gib
+from fedward_autoconfig.segmentation.transfers import ASSUMED_MBPS
 from fedward_operator import reasons
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_operator.api.typed_dicts import DurationInStatusDict
+from fedward_operator.api.typed_dicts import DurationInStatusDict, SiteEstimateInStatusDict
 from fedward_operator.hub.observed import Observed
 from fedward_operator.pods import Problem
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import parse_quantity
 from fedward_protocol.text import listed
+from fedward_protocol.wire import federation_pb2 as pb
 
 
 def estimate(
-    spec: FederatedJobSpec, plan: Plan, statistics: Mapping[str, Statistics], with_gpu: Collection[str]
+    spec: FederatedJobSpec,
+    plan: Plan,
+    statistics: Mapping[str, Statistics],
+    with_gpu: Collection[str],
+    min_cases: Mapping[str, int] | None = None,
 ) -> DurationInStatusDict | None:
-    """Estimate a new plan's duration; None unless the work of every training site is known."""
-    cores = float(parse_quantity(spec.resources.cpu or "0")) or MOST_SPEEDUP
-    cores = min(cores, MOST_SPEEDUP)
-    seconds: dict[str, float] = {}
+    """Estimate a new plan's duration, traffic and disk space; None unless the work of every training site is known."""
+    cores = float(parse_quantity(spec.resources.cpu or "0")) or GPU.cores
+    sites: dict[str, SiteEstimate] = {}
     speeds: dict[str, str] = {}
     needing_gpu = []
-    for site in plan.training_sites:
-        work = site_work(plan, statistics[site]) if site in statistics else None
-        if work and site in with_gpu:
-            seconds[site] = work.gpu_s
-            speeds[site] = f"on a GPU, {assumed_speed(work)}"
-        elif work and work.cpu_s is not None:
-            seconds[site] = work.cpu_s / cores
-            speeds[site] = f"on {cores:g} CPU core{'s' * (cores != 1)}"
-            if work.needs_gpu(seconds[site]):
-                needing_gpu.append(site)
-        else:
-            return None
-    if not seconds:
+    for name in (each for each in plan.sites if each in statistics):
+        machine = Machine(name in with_gpu, cores)
+        fewest = (min_cases or {}).get(name, 0)
+        site = estimate_site(plan, statistics[name], machine, min_cases=fewest, is_external=plan.is_external(name))
+        work = site_work(plan, statistics[name])
+        if site is None or work is None:
+            continue
+        sites[name] = site
+        speeds[name] = f"a GPU, {assumed_speed(work)}" if machine.has_gpu else f"{cores:g} CPU core{'s' * (cores != 1)}"
+        if not (machine.has_gpu or site.is_external) and work.needs_gpu(site.computing_s):
+            needing_gpu.append(name)
+    if not sites or not sites.keys() >= set(plan.training_sites):
         return None
-    slowest = max(seconds, key=seconds.__getitem__)
+
+    phases = job_phases(sites.values())
+    seconds = sum(phases.values())
+    slowest = max(sites, key=lambda name: sites[name].seconds)
+    link = f"at {ASSUMED_MBPS} Mbit/s" if sites[slowest].traffic else "without transfers"
     return {
-        "seconds": round(seconds[slowest]),
+        "seconds": _shown(seconds),
         "slowestSite": slowest,
         "measured": False,
-        "message": f"{show_estimate(seconds[slowest])} without transfers, set by {slowest} {speeds[slowest]}",
+        "message": f"{show_estimate(seconds)} {link}, set by {slowest} on {speeds[slowest]} ({show_phases(phases)})",
         "sitesNeedingGpu": needing_gpu,
+        "phases": {phase.value: _shown(each) for phase, each in phases.items()},
+        "sites": [_site_in_status(name, site, statistics[name]) for name, site in sites.items()],
     }
+
+
+def _shown(number: float) -> int:
+    """Round a number for the status. A site's absurd counts must not make the API server refuse that."""
+    return round(min(number, 2**31 - 1))
+
+
+def _site_in_status(name: str, site: SiteEstimate, statistics: Statistics) -> SiteEstimateInStatusDict:
+    shown: SiteEstimateInStatusDict = {"name": name, "seconds": _shown(site.seconds)}
+    if site.traffic:
+        shown["trafficMegabytes"] = _shown(site.traffic_bytes / 1e6)
+    if disk := disk_need(site.plan, statistics):
+        shown["diskGibibytes"] = _shown(volume_gib(disk.total))
+    return shown
+
+
+def measured_seconds(progress: pb.JobStatus, phases: Mapping[str, int]) -> tuple[float, float]:
+    """Return a job's whole and its remaining seconds. The estimated `phases` stand in for what is not measured.
+
+    That is the preprocessing, which the hub cannot tell from the wait for approvals, and the scoring until a validation
+    has been timed.
+    """
+    if progress.HasField("scoring_left_seconds"):
+        scoring_s = progress.scoring_left_seconds
+    else:
+        scoring_s = sum(phases.get(phase, 0) for phase in (Phase.VALIDATION, Phase.LABEL_CHECK, Phase.TEST))
+    remaining_s = progress.rounds_left_seconds + scoring_s
+    return phases.get(Phase.PREPROCESSING, 0) + progress.closed_rounds_seconds + remaining_s, remaining_s
 
 
 def current_duration(seen: Observed) -> DurationInStatusDict | None:
@@ -58,10 +99,17 @@ def current_duration(seen: Observed) -> DurationInStatusDict | None:
     if progress is None or not progress.round_seconds:
         is_outdated = bool(needed_gpu) and not needing_gpu  # it assumed CPUs that no longer train
         return {**known, "sitesNeedingGpu": needing_gpu} if known and not is_outdated else None
-    rounds = seen.rounds * (2 if seen.spec.evaluation.train_alone else 1)
-    seconds = rounds * progress.round_seconds
+    planned = known or {}
+    if progress.closed_rounds_seconds:
+        seconds, remaining_s = measured_seconds(progress, planned.get("phases", {}))
+    else:  # an aggregator of 0.9, which continues its job through an upgrade
+        rounds = seen.rounds * (2 if seen.spec.evaluation.train_alone else 1)
+        seconds = rounds * progress.round_seconds
+        remaining_s = max(0, rounds - progress.round + 1) * progress.round_seconds
     return {
-        "seconds": round(seconds),
+        **planned,
+        "remainingSeconds": _shown(remaining_s),
+        "seconds": _shown(seconds),
         "slowestSite": progress.slowest_site,
         "measured": True,
         "message": f"{show_estimate(seconds)} at the pace of the last rounds, set by {progress.slowest_site}",

@@ -208,7 +208,8 @@ class Planner:
         if choices:
             files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
         files |= _data_warnings(plan, shared)
-        if duration := estimate(spec, plan, statistics, with_gpu):
+        all_with_gpu = sites_with_gpu(spec, self._heartbeats(sites), {})
+        if duration := estimate(spec, plan, statistics, all_with_gpu, of_all_sites.min_cases):
             files["duration.json"] = json.dumps(duration)
         outlook = Outlook(plan, sizes)
         if rows := outlook.rows():

@@ -105,6 +105,7 @@ def configured(
     starts_from_resnet: bool = False,
     earlier: EarlierModel | None = None,
     sizes: Mapping[str, SiteSize] | None = None,
+    shares_machine: bool = False,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Add what a job inherits from `model.initial`, replace `model.auto`, and return the reason for each new field.
 
@@ -118,6 +119,7 @@ def configured(
         starts_from_resnet: whether `model.initial`, of which nothing else is known, has the tensors of a ResNetUNet.
         earlier: the model of `model.initial`, if it is known.
         sizes: the size and the `minCases` of each site.
+        shares_machine: whether all sites run on one machine.
 
     Raises:
         UnresolvableError: the datasets do not fit each other, or the fields that are set.
@@ -149,6 +151,7 @@ def configured(
             starts_from_resnet=starts_from_resnet,
             kept=inherited.kept,
             site_sizes=[sizes[site] for site in training_sites(sizes, job.spec.evaluation)],
+            shares_machine=shares_machine,
         )
         if "aggregation" in made.spec:  # where no rule has chosen an algorithm, the given fields imply it
             made.spec["aggregation"].setdefault("algorithm", job.spec.aggregation.algorithm)

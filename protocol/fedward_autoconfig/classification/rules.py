@@ -45,8 +45,6 @@ TOO_SHORT_FOR_A_HEAD = f"a linear head would learn nothing before round {FIRST_S
 """The reason by which stored choices are known to have changed the method for the sake of a short run."""
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
-_SECONDS_PER_PICTURE = 0.5
-"""The time that one picture takes on a slow CPU core. It sets the deadline of a round."""
 
 _PENALTIES = 7
 _STRONGEST_PENALTY = 3000
@@ -134,7 +132,6 @@ def _configure_whole_backbone(
     choose_score_noise(draft, CLASSIFICATION, max(samples))
     choose_prediction_checks(draft)
     choose_secure_sum(draft, samples)
-    _choose_deadline(draft, pool, pictures)
 
 
 def _configure_frozen_blocks(
@@ -158,7 +155,6 @@ def _configure_frozen_blocks(
         _choose_trained_tensors(draft, architecture)
         _choose_samples(draft, pool)
     choose_secure_sum(draft, samples)
-    _choose_deadline(draft, pool, pictures)
 
 
 def _choose_samples(draft: Draft, pool: CombinedStatistics) -> None:
@@ -170,11 +166,6 @@ def _choose_samples(draft: Draft, pool: CombinedStatistics) -> None:
         samples = Samples(draft, pool)
         samples.choose_validation(affordable=_VALIDATED, fewest=_VALIDATED)
         samples.choose_label_check(affordable=2 * _CHECKED, fewest=_CHECKED)
-
-
-def _choose_deadline(draft: Draft, pool: CombinedStatistics, pictures: float) -> None:
-    hours = min(math.ceil(5 * pool.cases * pictures * _SECONDS_PER_PICTURE / 3600), 9999)
-    draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
 
 
 def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:

@@ -7,6 +7,7 @@ from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.sides import sided_axes
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
+from fedward_protocol.workload import mirror_passes
 
 _AXES = {2: ("horizontal", "vertical"), 3: ("left-right", "front-back", "foot-head")}
 _QUICK = {"probability": 0.2, "rotation": 0.0, "scaling": 0.0, "gamma": 0.0, "noise": 0.0, "intensity": 0.1}
@@ -75,9 +76,10 @@ def choose_mirrored_prediction(draft: Draft) -> None:
 
 def prediction_passes(draft: Draft) -> int:
     """Return how many times scoring passes each window through the network."""
-    passes = 1 if draft.get("model.network.args.mirror_axis") is None else 2
-    is_mirrored = draft.get("training.mirrorPrediction") and draft.get("training.mirror")
-    return 2 * passes if is_mirrored else passes
+    return mirror_passes(
+        in_network=draft.get("model.network.args.mirror_axis") is not None,
+        in_prediction=bool(draft.get("training.mirrorPrediction") and draft.get("training.mirror")),
+    )
 
 
 def choose_augmentation(draft: Draft, geometry: Geometry) -> None:

@@ -42,8 +42,6 @@ _AMPLE_SIGNAL = 200.0
 _WEIGHT_EXPONENT = 1.5
 _LEAST_GAIN = 1.05
 """Large sites are favoured only if that raises the signal-to-noise ratio by this factor."""
-_SECONDS_PER_CROP = 0.5
-"""The time that one crop takes on a slow CPU core. It sets the deadline of a round."""
 _USUAL_CROP_PIXELS = 128**2
 _TOKEN_FEATURES = 3 * WIDTH
 """The features of three blocks for each group of colours. Nearly all weights of the head belong to them."""
@@ -79,7 +77,7 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
         draft.choose("model.network.args.guided", True, "smoothing within the scan's edges sharpens the outlines")
     draft.keep("training.batchSize")
     with draft.at_effort(effort="quick"):  # the backbone's features are best for crops of that size
-        geometry = choose_slices(draft, pool, outputs, memory_gib)
+        choose_slices(draft, pool, outputs, memory_gib)
     state_ceilings(draft, pool)
     choose_fitted_windows(draft, pool)
 
@@ -90,9 +88,6 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     choose_secure_sum(draft, samples)
     choose_score_noise(draft, SEGMENTATION, max(samples))
     draft.choose("evaluation.every", rounds, "an evaluation takes longer than all steps together")
-    crops = pool.cases * max(1, geometry.crops_per_scan) * math.ceil(channels / COLOURS)
-    hours = min(math.ceil(5 * crops * crop_cost(geometry.patch) * _SECONDS_PER_CROP / 3600), 9999)
-    draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
 
 
 def unscored_warning(plan: Plan) -> Iterator[str]:

@@ -14,6 +14,7 @@ from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.growth import only_refines
 from fedward_autoconfig.segmentation.large_studies import LargeStudy
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
+from fedward_autoconfig.segmentation.scoring_work import PREDICTION_SHARE, WORK_PER_CASE, metrics_work, predicted_crops
 from fedward_autoconfig.segmentation.transfers import (
     ASSUMED_MBPS,
     FEWEST_ROUNDS,
@@ -31,7 +32,6 @@ from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.networks.row import Tuning
 from fedward_protocol.plan import Percentile
 from fedward_protocol.tasks import SEGMENTATION
-from fedward_protocol.window_sizes import FITTED_OVERLAP, OVERLAP, fitted_size, window_count
 
 _QUICK_WORK = 4.2e12
 """The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
@@ -58,10 +58,6 @@ _EVALUATION_SHARE = 0.1
 """Evaluations during training should cost at most this share of the training's computation."""
 _FEWEST_EVALUATIONS = 5
 """The fewest evaluations of trained models, so that there is progress to show and a model to select."""
-_SCORING_WORK = 20.0
-"""The cost of resampling and scoring a prediction, for each output and each voxel of the original grid."""
-_WORK_PER_CASE = 2e8
-"""The fixed cost of evaluating a case: single windows use a CPU poorly, and distances between surfaces take time."""
 _UNEQUAL_SITES = 1.5
 """Sites count as unequal if the largest has more than this many times the cases of the average site."""
 _MOST_EPOCHS = 1000
@@ -83,7 +79,7 @@ class _Schedule:
         passes: The most passes over the data, counted in crops. This shortens the training on small datasets.
         rounds: The intended number of rounds. A job gets fewer if a round would be shorter than `round_steps`.
         round_steps: Fewest steps of the largest site in a round.
-        work_per_second: The speed of a slow machine, in the unit of `Topology.work`. It sets a round's deadline.
+        work_per_second: The speed of a slow machine, in the unit of `Topology.work`.
         longest_round: Most steps of all sites in a round, so that enough rounds are left for momentum at the server.
         fewest_epochs: The sites work in proportion to their cases if the whole job has at least this many epochs.
     """
@@ -121,7 +117,7 @@ _SCHEDULES = {
 
 
 def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) -> None:
-    """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
+    """Choose optimiser, warm-up, epochs or steps, and the rounds' count and evaluations."""
     schedule = _SCHEDULES[draft.effort]
     samples = draft.training_samples(pool.sites.values())
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
@@ -180,12 +176,6 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     choose_early_validation(draft)
     study.choose_scoring(rounds, training_work)
     draft.choose("evaluation.every", every, reason)
-
-    seconds = (training_work + evaluation_work) / schedule.work_per_second
-    hours = min(math.ceil(5 * seconds / 3600), 9999)
-    machine = "CPU core" if draft.is_quick else "GPU"
-    reason = f"ample for a round even if all sites share one slow {machine}"
-    draft.choose("rounds.deadline", f"{hours}h", reason if draft.is_quick else f"{reason}, but not meant for a CPU")
 
 
 def _obstacle_to_epochs(draft: Draft, pool: CombinedStatistics) -> str | None:
@@ -395,18 +385,10 @@ def _sharing_rate(draft: Draft) -> float:
 
 
 def _evaluation_work(draft: Draft, pool: CombinedStatistics, geometry: Geometry) -> float:
-    """Estimate the computation for predicting and scoring one case, in the unit of `Topology.work`.
-
-    Predicting a crop counts as a third of training on it.
-    """
-    is_fitted = draft.has_slice_network and draft.get("training.fitWindows")
-    overlap = FITTED_OVERLAP if is_fitted else OVERLAP
-    windows = 1.0
-    for length, crop in zip(geometry.shape, geometry.patch, strict=True):
-        size = fitted_size(length, crop) if is_fitted else crop
-        windows *= window_count(length, size, overlap) * size / crop
-    windows *= prediction_passes(draft)
-    scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
+    """Estimate the computation for predicting and scoring one case, in the unit of `Topology.work`."""
+    is_fitted = bool(draft.has_slice_network and draft.get("training.fitWindows"))
+    crops = predicted_crops(geometry.shape, geometry.patch, is_fitted=is_fitted) * prediction_passes(draft)
+    scoring = metrics_work(geometry.outputs, math.prod(pool.shape(pool.spacing)))
     # Metrics run on a CPU, so they cost a GPU as much as it could compute in that time.
     scoring *= _SCHEDULES[draft.effort].work_per_second / _SCHEDULES["quick"].work_per_second
-    return windows * geometry.crop_work / 3 + scoring + _WORK_PER_CASE
+    return PREDICTION_SHARE * crops * geometry.crop_work + scoring + WORK_PER_CASE

@@ -18,8 +18,18 @@ _TRANSFER_SHARE = 0.1
 """Model transfers should take at most this share of the time that training steps take."""
 FEWEST_ROUNDS = 60
 """Transfers never limit a job to fewer rounds than this, because the sites' models drift apart in long rounds."""
-_INT8_BYTES = 1.02
 _EXACT_BYTES = 4
+_ROUNDED_BYTES = {"int8": 1.02, "bf16": 2, "fp16": 2}
+
+
+def weight_bytes(encoding: str) -> float:
+    """Return the bytes that one changed weight takes in an encoding."""
+    return _ROUNDED_BYTES.get(encoding, _EXACT_BYTES)
+
+
+def transfer_seconds(nbytes: float) -> float:
+    """Return the time in which a hospital's link is assumed to carry so many bytes."""
+    return 8 * nbytes / (ASSUMED_MBPS * 1e6)
 
 
 def choose_encoding(draft: Draft, geometry: Geometry) -> None:
@@ -43,7 +53,7 @@ def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> in
     parameters = _large_model(draft, geometry)
     if not parameters:
         return None
-    transfer_s = 2 * 8 * _INT8_BYTES * parameters / (ASSUMED_MBPS * 1e6)
+    transfer_s = transfer_seconds(2 * weight_bytes("int8") * parameters)
     return max(FEWEST_ROUNDS, int(_TRANSFER_SHARE * site_steps * ASSUMED_STEP_S / transfer_s))
 
 

@@ -71,4 +71,4 @@ class Samples:
         while self.checked(2 * most) <= affordable:
             most *= 2
         reason = f"only about {self.checked(most):,} of {self.pool.cases:,} cases get their labels checked"
-        draft.choose("evaluation.labelCheckCases", most, f"{reason}; the effort full checks all")
+        draft.choose("evaluation.labelCheckCases", most, reason)

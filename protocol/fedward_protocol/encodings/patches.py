@@ -18,6 +18,7 @@ from fedward_protocol.encodings.packed import BLOCK, PackedFile, write_packed
 from fedward_protocol.encodings.updates import Difference
 from fedward_protocol.files import FileDigest, refusing_when_full, replacing
 from fedward_protocol.plan import Encoding
+from fedward_protocol.plan.transport import is_rounded as is_rounded  # its released path
 from fedward_protocol.tensors import TensorFile, Values, blocks, writing
 
 MOST_CHANGED = 0.8
@@ -25,11 +26,6 @@ MOST_CHANGED = 0.8
 
 _SAMPLE = 251
 """The number of values that are sampled from each tensor to estimate the size of a delta."""
-
-
-def is_rounded(encoding: Encoding) -> bool:
-    """Return whether a job with this encoding rounds its deltas, the changes of the global model in each round."""
-    return encoding in ("bf16", "int8")
 
 
 def _xor(first: Values, second: Values) -> Values:

@@ -16,3 +16,8 @@ class Transport(Frozen):
 
     encoding: Annotated[Encoding, Field(description="How numbers are written in an update")] = "fp32"
     compression: Annotated[Literal["none", "zstd"], Field(description="How chunks are compressed")] = "none"
+
+
+def is_rounded(encoding: Encoding) -> bool:
+    """Return whether a job with this encoding rounds its deltas, the changes of the global model in each round."""
+    return encoding in ("bf16", "int8")

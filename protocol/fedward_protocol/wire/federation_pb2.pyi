@@ -2416,6 +2416,9 @@ class JobStatus(_message.Message):
     IS_SAMPLE_FIELD_NUMBER: _builtins.int
     ROUND_SECONDS_FIELD_NUMBER: _builtins.int
     SLOWEST_SITE_FIELD_NUMBER: _builtins.int
+    CLOSED_ROUNDS_SECONDS_FIELD_NUMBER: _builtins.int
+    ROUNDS_LEFT_SECONDS_FIELD_NUMBER: _builtins.int
+    SCORING_LEFT_SECONDS_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """Waiting, Training, Aggregating, Evaluating, Completed, Failed"""
     round: _builtins.int
@@ -2440,6 +2443,12 @@ class JobStatus(_message.Message):
     """the median of the last rounds; 0 before the first has ended"""
     slowest_site: _builtins.str
     """for which most of those rounds waited longest"""
+    closed_rounds_seconds: _builtins.float
+    """of all rounds that have ended"""
+    rounds_left_seconds: _builtins.float
+    """of the open round and the later ones, without scoring"""
+    scoring_left_seconds: _builtins.float
+    """of the validations, label checks and test to come; unset if unknown"""
     @_builtins.property
     def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteStatus]: ...
     @_builtins.property
@@ -2480,19 +2489,26 @@ class JobStatus(_message.Message):
         is_sample: _builtins.bool = ...,
         round_seconds: _builtins.float = ...,
         slowest_site: _builtins.str = ...,
+        closed_rounds_seconds: _builtins.float = ...,
+        rounds_left_seconds: _builtins.float = ...,
+        scoring_left_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "best", b"best", "best_score", b"best_score", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__best_score: _TypeAlias = _typing.Literal["best_score"]  # noqa: Y015
     _WhichOneofArgType__best_score: _TypeAlias = _typing.Literal["_best_score", b"_best_score"]  # noqa: Y015
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015
+    _WhichOneofReturnType__scoring_left_seconds: _TypeAlias = _typing.Literal["scoring_left_seconds"]  # noqa: Y015
+    _WhichOneofArgType__scoring_left_seconds: _TypeAlias = _typing.Literal["_scoring_left_seconds", b"_scoring_left_seconds"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__best_score) -> _WhichOneofReturnType__best_score | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__evaluated_round) -> _WhichOneofReturnType__evaluated_round | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__scoring_left_seconds) -> _WhichOneofReturnType__scoring_left_seconds | None: ...
 
 Global___JobStatus: _TypeAlias = JobStatus  # noqa: Y015
 

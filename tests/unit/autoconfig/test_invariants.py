@@ -200,7 +200,7 @@ def test_a_tiny_patch_is_cut_from_the_pictures_and_the_plan_says_so(base, side, 
 
 
 def test_a_probes_deadline_and_duration_grow_with_its_patch():
-    usual = Study("pictures", (400, 300, 200), settings=PRIVATE)
+    usual = Study("pictures", (1000, 300, 200), settings=PRIVATE)
     large = usual.given({"training.patch": [512, 512]})
     pictures = SCANS["pictures"].model_copy(update={"cases": 400})
     assert large.plan.rounds.deadline_s >= 8 * usual.plan.rounds.deadline_s

@@ -68,7 +68,7 @@ def test_a_study_of_the_usual_size_scores_everybody(pooled, effort):
     assert (evaluation.sample_fraction, evaluation.label_check_cases) == (None, None)
 
 
-def test_the_full_effort_checks_all_labels():
+def test_the_full_effort_checks_all_labels_if_that_is_quick():
     assert plan_for(*bodies()).evaluation.label_check_cases is None
 
 

@@ -1416,7 +1416,7 @@ spec:
                 properties:
                   seconds:
                     type: integer
-                    description: Time of all rounds, including those that are done
+                    description: Time from preprocessing to the test, including what is done
                     minimum: 0
                   slowestSite:
                     type: string
@@ -1437,6 +1437,43 @@ spec:
                     items:
                       type: string
                       pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                  remainingSeconds:
+                    type: integer
+                    description: Time left when the open round began, once measured
+                    minimum: 0
+                  phases:
+                    type: object
+                    description: Seconds by phase, by the plan's estimate
+                    maxProperties: 16
+                    additionalProperties:
+                      type: integer
+                  sites:
+                    type: array
+                    description: The estimate by site
+                    maxItems: 256
+                    items:
+                      type: object
+                      description: What a job takes at one site, by the plan's estimate.
+                      required:
+                      - name
+                      - seconds
+                      properties:
+                        name:
+                          type: string
+                          description: Name of the site
+                          pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                        seconds:
+                          type: integer
+                          description: Its time without waiting for other sites
+                          minimum: 0
+                        trafficMegabytes:
+                          type: integer
+                          description: What it sends and receives; left out if unknown
+                          minimum: 0
+                        diskGibibytes:
+                          type: integer
+                          description: The stateVolume for all its cases; left out if unknown
+                          minimum: 0
               participation:
                 type: string
                 description: 'Participating and selected sites: 3/4'

@@ -82,16 +82,28 @@ class SiteOutlook(Resource):
     test: Sentence = Field(description="Whether its test scores can leave")
 
 
-class DurationInStatus(Resource):
-    """How long all rounds of a job take."""
+class SiteEstimateInStatus(Resource):
+    """What a job takes at one site, by the plan's estimate."""
 
-    seconds: int = Field(ge=0, description="Time of all rounds, including those that are done")
+    name: Name = Field(description="Name of the site")
+    seconds: int = Field(ge=0, description="Its time without waiting for other sites")
+    traffic_megabytes: int | None = Field(None, ge=0, description="What it sends and receives; left out if unknown")
+    disk_gibibytes: int | None = Field(None, ge=0, description="The stateVolume for all its cases; left out if unknown")
+
+
+class DurationInStatus(Resource):
+    """How long a job takes."""
+
+    seconds: int = Field(ge=0, description="Time from preprocessing to the test, including what is done")
     slowest_site: Name = Field(description="The site that sets it")
     measured: bool = Field(description="Whether it follows from the last rounds; before the first, it is an estimate")
     message: Sentence = Field(description="The same in words, with what it assumes")
     sites_needing_gpu: tuple[Name, ...] = Field(
         (), max_length=256, description="Sites that would train for many hours on CPUs, by the plan's estimate"
     )
+    remaining_seconds: int | None = Field(None, ge=0, description="Time left when the open round began, once measured")
+    phases: dict[str, int] | None = Field(None, max_length=16, description="Seconds by phase, by the plan's estimate")
+    sites: tuple[SiteEstimateInStatus, ...] | None = Field(None, max_length=256, description="The estimate by site")
 
 
 class RepeatedRound(Resource):

@@ -146,5 +146,6 @@ def test_only_a_new_dynunet_that_trains_long_on_mirror_images_predicts_them():
 
 
 def test_the_deadline_allows_for_predicting_mirror_images():
-    mirrored, plain = (plan_for(CT, CT, training={"mirrorPrediction": each}) for each in (True, False))
+    data = {"validationFraction": 0.5}
+    mirrored, plain = (plan_for(CT, CT, data=data, training={"mirrorPrediction": each}) for each in (True, False))
     assert mirrored.rounds.deadline_s > plain.rounds.deadline_s

@@ -20,10 +20,10 @@ NOISE = "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 1}]"
         ((NOISE,), "480.0 kB", "480.2 kB", True),
         ((NOISE, 'model.trainable=["[12].*"]'), "80.0 kB", "80.0 kB", False),
         ((NOISE[:-1] + ", {name: exclude, tensors: [0.weight]}]",), "80.0 kB", "80.0 kB", False),
-        (("aggregation.secure=true",), "480.0 kB", "40.0 kB", True),
+        (("aggregation.secure=true",), "440.0 kB", "40.0 kB", True),
     ],
 )
-def test_frozen_and_tied_parameters_count_only_with_noise_or_masks(tmp_path, monkeypatch, settings, up, down, warns):
+def test_noise_sends_tied_parameters_and_masks_only_frozen_ones(tmp_path, monkeypatch, settings, up, down, warns):
     head = torch.nn.Linear(100, 100, bias=False)
     model = torch.nn.Sequential(torch.nn.Linear(1000, 100, bias=False).requires_grad_(False), head, head)
     monkeypatch.setenv(tensor_roles.VARIABLE, str(tmp_path / "roles"))

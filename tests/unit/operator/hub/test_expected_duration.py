@@ -84,3 +84,18 @@ def test_a_site_that_refuses_the_job_is_not_said_to_train_on_cpus():
     job = job.after(10, **RUNNING | {"site_jobs": site_jobs(REFUSED)})
     assert "CPUs" not in find(job.status["conditions"], "Degraded")["message"]
     assert job.after(10, **RUNNING).status["problem"] == "GpuNeeded"
+
+
+@pytest.mark.parametrize(("scoring_s", "remaining_s"), [(700, 1700), (None, 1060), (1e30, 2**31 - 1)])
+def test_the_measured_duration_includes_scoring_and_preprocessing(scoring_s, remaining_s):
+    job = SimulatedJob().started()
+    phases = {"preprocessing": 5, "training": 999, "validation": 10, "labelCheck": 20, "test": 30}
+    job.status["duration"] = {"seconds": 1, "slowestSite": "east", "measured": False, "message": "", "phases": phases}
+    measured = progress()
+    times = {"closed_rounds_seconds": 200, "rounds_left_seconds": 1000, "scoring_left_seconds": scoring_s}
+    measured.MergeFrom(type(measured)(round_seconds=100, slowest_site="east", **times))
+
+    for _ in range(2):
+        job = job.after(10, **RUNNING | {"progress": measured})
+        assert job.status["duration"]["remainingSeconds"] == remaining_s
+        assert job.status["duration"]["seconds"] == min(205 + remaining_s, 2**31 - 1)

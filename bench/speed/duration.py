@@ -1,0 +1,99 @@
+"""Estimate the hours of the README's job at real size, and compare a small job's prediction with its real duration.
+
+`python -m bench duration hours` counts the passes and bytes of 300 CTs a hospital, and measures the preprocessing of
+one made-up CT. `python -m bench duration measured` runs a job of a few minutes, and needs an otherwise idle machine.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from bench import Row
+from bench.commands import FEDWARD
+from bench.speed import large_scans
+from bench.speed.liver import LIVER_CT, automatic_plan, liver_statistics
+from bench.speed.made_up_studies import write_volumes
+from fedward_autoconfig.estimate.costs import GPU, ONE_CORE
+from fedward_autoconfig.estimate.phases import Phase, estimate_site
+from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.automatic import sourceless_spec
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.site_data import survey_sites
+from fedward_operator.hub.duration import measured_seconds
+from fedward_server import events
+from fedward_server.connections import Connections
+from fedward_server.journal import read_events
+from fedward_server.messages import job_status
+from fedward_server.state import replay
+
+_CASES = 300
+_MIN_CASES = 5
+_TEST_FRACTION = 0.2
+_HOUR = 3600
+
+
+def rows(*parts: str) -> Iterator[Row]:
+    known = {"hours": hours, "measured": measured}
+    if not known.keys() >= set(parts):
+        sys.exit(__doc__)
+    for part in parts or known:
+        with tempfile.TemporaryDirectory(prefix="fedward-bench-") as name:
+            yield from known[part](Path(name))
+
+
+def hours(folder: Path) -> Iterator[Row]:
+    data = large_scans.DataSet(folder, LIVER_CT).of(1)
+    # A real CT rarely has the plan's spacing, so this one is resampled too.
+    spacing = tuple(1.01 * step for step in LIVER_CT.spacing)
+    case_s = large_scans.measure("prepare", data, spacing)["cpu_s"]
+    yield Row("preprocessing one CT: CPU time", case_s, "s")
+
+    statistics = liver_statistics(_CASES)
+    given = {"data": {"dataset": "liver", "testFraction": _TEST_FRACTION}, "aggregation": {"secure": True}}
+    for count in (3, 10):
+        plan = automatic_plan({f"site-{number}": statistics for number in range(count)}, given)
+        site = estimate_site(plan, statistics, GPU, min_cases=_MIN_CASES)
+        assert site is not None
+        assert site.traffic is not None
+        site = replace(site, costs=replace(site.costs, preparation_s=case_s / GPU.cores))
+        yield Row(f"{count} hospitals, estimated: whole job", site.seconds / _HOUR, "h")
+        for phase, seconds in site.phases.items():
+            yield Row(f"  {phase}", seconds / _HOUR, "h")
+        yield Row("  all but the training steps", (site.seconds - site.phases[Phase.TRAINING]) / _HOUR, "h", 2.5)
+        yield Row("  until the first score", site.first_score_s / _HOUR, "h", 1)
+        yield Row("  a site's bytes in a round", (site.traffic.up + site.traffic.down) / 1e6, "MB", 160)
+
+
+def measured(folder: Path) -> Iterator[Row]:
+    data = folder / "north"
+    run = Folder(folder / "run")
+    write_volumes(data, 60, np.random.default_rng(0), side=40)
+    # As in a CT, many windows cover a scan, so that scoring is a large part of the job.
+    settings = ("training.patch=[16,16,16]", "training.batchSize=2", "training.localSteps=30", "evaluation.every=4")
+    options = [f"--site=north={data}", "--effort=full", "--rounds=12", f"--test-fraction={_TEST_FRACTION}"]
+    options += [f"--set={each}" for each in (*settings, "model.network={name: DynUNet, args: {filters: [8, 16, 32]}}")]
+    subprocess.run([sys.executable, *FEDWARD, "run", *options, f"--out={run.out}"], check=True, stdout=sys.stderr)
+
+    plan = run.read_plan()
+    found = survey_sites(load_job(None, [], {"north": data}, spec=sourceless_spec()), lambda _: None)
+    planned = estimate_site(plan, found.statistics["north"], ONE_CORE)
+    assert planned is not None
+    history = list(read_events(run.aggregator / "journal.db"))
+    made = {each.model.round: index for index, each in enumerate(history) if isinstance(each, events.ModelMade)}
+    until = history[: made[2] + 1]
+    status = job_status(replay(plan, until), Connections(plan.sites, 0), until[-1].at)
+    predicted_s, remaining_s = measured_seconds(status, {name: round(each) for name, each in planned.phases.items()})
+
+    whole_s = history[-1].at - history[0].at
+    yield Row("a small job: real duration", whole_s, "s")
+    yield Row("  predicted after two rounds", predicted_s, "s")
+    yield Row("  of which scoring to come", status.scoring_left_seconds, "s")
+    yield Row("  error", 100 * abs(predicted_s / whole_s - 1), "%", 25)
+    yield Row("  predicted to real remaining time", remaining_s / (history[-1].at - until[-1].at), "x")

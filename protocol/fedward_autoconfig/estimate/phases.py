@@ -1,0 +1,194 @@
+"""Estimate the time, traffic and disk space of each site of a job, phase by phase."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from fedward_autoconfig.estimate.costs import (
+    Costs,
+    Machine,
+    Traffic,
+    case_footprint,
+    site_costs,
+    site_traffic,
+    trains_only_a_linear_head,
+)
+from fedward_autoconfig.segmentation.transfers import transfer_seconds
+from fedward_protocol.datasets.patient_split import estimate_training
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.datasets.validation_sample import sample_size
+from fedward_protocol.plan import Plan
+from fedward_protocol.workload import CaseCounts, finally_validated, label_checks, tested
+
+_START_S = 20
+"""Starting a site's processes, and writing its part of the report."""
+_ROUND_S = 0.1
+
+
+class Phase(StrEnum):
+    """The parts of a job's duration, by their names in its status."""
+
+    PREPROCESSING = "preprocessing"
+    TRAINING = "training"
+    TRANSFERS = "transfers"
+    VALIDATION = "validation"
+    LABEL_CHECK = "labelCheck"
+    TEST = "test"
+
+
+@dataclass(frozen=True, slots=True)
+class DiskNeed:
+    """The most bytes that a site's preprocessed cases take: those of the training split, and all."""
+
+    training: int
+    total: int
+
+
+@dataclass(frozen=True, slots=True)
+class SiteEstimate:
+    """What one site does in a job, without waiting for other sites.
+
+    Attributes:
+        round_steps: The optimiser's steps through the network in a round. A linear head takes none.
+        traffic: None if the model's size is unknown. The times then leave out the transfers.
+        is_external: Whether the site only tests the final model.
+    """
+
+    plan: Plan
+    cases: CaseCounts
+    round_steps: int
+    costs: Costs
+    traffic: Traffic | None
+    is_external: bool = False
+
+    @property
+    def steps(self) -> int:
+        """The optimiser's steps in the whole job."""
+        return self._trainings * self._rounds * self.round_steps
+
+    @property
+    def traffic_bytes(self) -> float:
+        """The bytes that the site sends and receives in the whole job."""
+        return self._bytes_until(self._rounds)
+
+    @property
+    def phases(self) -> dict[Phase, float]:
+        """The seconds of each phase."""
+        plan, cases, costs = self.plan, self.cases, self.costs
+        validated = self._trainings * plan.validations * cases.sampled + finally_validated(plan, cases)
+        return {
+            Phase.PREPROCESSING: _START_S + cases.total * costs.preparation_s,
+            Phase.TRAINING: self._trainings * self._rounds * self.round_training_s,
+            Phase.TRANSFERS: transfer_seconds(self.traffic_bytes),
+            Phase.VALIDATION: validated * costs.scoring_s,
+            Phase.LABEL_CHECK: sum(label_checks(plan, cases).values()) * costs.label_check_s,
+            Phase.TEST: self._trainings * tested(plan, cases) * costs.scoring_s,
+        }
+
+    @property
+    def seconds(self) -> float:
+        return sum(self.phases.values())
+
+    @property
+    def computing_s(self) -> float:
+        """The seconds without transfers, which take next to no time on one machine."""
+        return self.seconds - self.phases[Phase.TRANSFERS]
+
+    @property
+    def round_training_s(self) -> float:
+        return _ROUND_S + self.round_steps * self.costs.step_s
+
+    @property
+    def longest_task_s(self) -> float:
+        """The longest time for which the hub waits: for the preprocessing, a scored round, or the last scores."""
+        phases = self.phases
+        scoring_s = self.cases.sampled * self.costs.scoring_s + phases[Phase.LABEL_CHECK]
+        round_s = transfer_seconds(self._bytes_until(1)) + scoring_s + self.round_training_s
+        last_s = scoring_s + finally_validated(self.plan, self.cases) * self.costs.scoring_s
+        return max(phases[Phase.PREPROCESSING], round_s, last_s, phases[Phase.TEST])
+
+    @property
+    def first_score_s(self) -> float:
+        """The seconds until the hub has a trained model's score, which arrives with the next round's update."""
+        plan = self.plan
+        scored = 1 if plan.validates(1) else min(plan.evaluation.every, plan.rounds.count)
+        rounds = min(scored + 1, self._rounds)
+        validations = 2 if plan.validates(0) else 1
+        return (
+            self.phases[Phase.PREPROCESSING]
+            + rounds * self.round_training_s
+            + transfer_seconds(self._bytes_until(rounds))
+            + validations * self.cases.sampled * self.costs.scoring_s
+            + label_checks(plan, self.cases).get(scored, 0) * self.costs.label_check_s
+        )
+
+    @property
+    def _rounds(self) -> int:
+        return 0 if self.is_external else self.plan.rounds.count
+
+    @property
+    def _trainings(self) -> int:
+        return 2 if self.plan.evaluation.train_alone and not self.is_external else 1
+
+    def _bytes_until(self, rounds: int) -> float:
+        if self.traffic is None:
+            return 0
+        return self.traffic.first + rounds * (self.traffic.up + self.traffic.down)
+
+
+def estimate_site(
+    plan: Plan, site: Statistics, machine: Machine, *, min_cases: int = 0, is_external: bool = False
+) -> SiteEstimate | None:
+    """Estimate a site's part in a job. Its statistics must count its test cases too.
+
+    The result is None for a script or a bundle, and on a CPU if the network's cost is unknown.
+    """
+    costs = site_costs(plan, site, machine) if plan.model.is_built_in else None
+    if costs is None:
+        return None
+    cases = _expected_cases(plan, site, min_cases, is_external=is_external)
+    steps = 0 if is_external else round_steps(plan, site)
+    return SiteEstimate(plan, cases, steps, costs, site_traffic(plan, site), is_external)
+
+
+def job_phases(sites: Collection[SiteEstimate]) -> Mapping[Phase, float]:
+    """Return the seconds of each phase of a job whose sites have their own machines, and wait for each other."""
+    by_site = [site.phases for site in sites]
+    return {phase: max(each[phase] for each in by_site) for phase in Phase}
+
+
+def disk_need(plan: Plan, site: Statistics, *, is_external: bool = False) -> DiskNeed | None:
+    """Estimate the cache that a site needs for a job; None if that is unknown for its task or program."""
+    case_bytes = case_footprint(plan, site).disk if plan.model.is_built_in else 0
+    if not case_bytes:
+        return None
+    cached_bytes = plan.training.cache_rate * case_bytes
+    training = _expected_cases(plan, site, 0, is_external=is_external).training if plan.rounds.count else 0
+    return DiskNeed(round(training * cached_bytes), round(site.cases * cached_bytes))
+
+
+def round_steps(plan: Plan, site: Statistics) -> int:
+    """Return a training site's optimiser steps through the network in one round."""
+    if trains_only_a_linear_head(plan):
+        return 0
+    training = plan.training
+    held_out = plan.data.validation_fraction + plan.data.test_share
+    samples = estimate_training(site.patients if training.differential_privacy else site.cases, held_out)
+    return training.local_steps or (training.local_epochs or 1) * math.ceil(samples / training.batch_size)
+
+
+def _expected_cases(plan: Plan, site: Statistics, min_cases: int, *, is_external: bool) -> CaseCounts:
+    if is_external:
+        return CaseCounts(training=0, validation=0, sampled=0, test=site.cases)
+    data = plan.data
+    validation = round(data.validation_fraction * site.cases)
+    sampled = validation
+    if plan.compares_on_samples:
+        patients = max(1, round(data.validation_fraction * site.patients))
+        share = sample_size(patients, plan.evaluation.sample_fraction or 1, min_cases) / patients
+        sampled = round(share * validation)
+    training = estimate_training(site.cases, data.validation_fraction + data.test_share)
+    return CaseCounts(training, validation, sampled, round(data.test_share * site.cases))
