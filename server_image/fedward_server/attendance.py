@@ -28,7 +28,7 @@ from fedward_server.messages import (
     read_metrics,
     read_summaries,
 )
-from fedward_server.state import JobState, Step
+from fedward_server.state import JobState, Phase, Step
 
 _LONGEST_TEXT = 200
 
@@ -52,10 +52,21 @@ class Attendance:
         try:
             check_job(hello.job, job.state)
             version = negotiate(SUPPORTED, hello.versions)
-            await job.record(partial(_joined, hello))
+            if job.state.phase is Phase.WAITING:
+                job.connections.note_trainer(job.clock.now())
+            if not hello.is_preparing:
+                await job.record(partial(_joined, hello))
         except RefusedError as error:
             count_refusal(job, error, hello.site, "Attend")
             yield pb.HubMessage(abort=to_message(error))
+            return
+        welcome = pb.Welcome(
+            version=version, attempt=job.state.attempt, heartbeat_seconds=HEARTBEAT_S, packs=hello.packs
+        )
+        if hello.is_preparing:
+            yield pb.HubMessage(welcome=welcome)
+            async for message in self._follow_preparation(hello.site, issued_at, messages):
+                yield message
             return
         session = job.connections.connect(hello.site, job.clock.now())
         session.issued_at = issued_at
@@ -65,11 +76,7 @@ class Attendance:
         log.info("site attends", extra=fields)
         receiving = asyncio.create_task(self._receive(session, messages))
         try:
-            yield pb.HubMessage(
-                welcome=pb.Welcome(
-                    version=version, attempt=job.state.attempt, heartbeat_seconds=HEARTBEAT_S, packs=hello.packs
-                )
-            )
+            yield pb.HubMessage(welcome=welcome)
             async for message in self._instructions(session):
                 yield message
         finally:
@@ -79,6 +86,18 @@ class Attendance:
                 if not job.state.is_over and hello.site not in job.state.dismissed_sites:
                     job.lost(hello.site)
             job.changes.notify()
+
+    async def _follow_preparation(
+        self, site: str, issued_at: float, messages: AsyncIterator[pb.SiteMessage]
+    ) -> AsyncIterator[pb.HubMessage]:
+        """Note when a site's preparation advances, and answer with heartbeats. The site counts as away meanwhile."""
+        job = self._job
+        async for message in messages:
+            if site in job.state.dismissed_sites or is_superseded(site, issued_at, job.state):
+                return
+            if message.progress.advances:
+                job.connections.of(site).note_advance(job.clock.now())
+            yield pb.HubMessage(heartbeat=pb.Heartbeat())
 
     async def _instructions(self, session: Session) -> AsyncIterator[pb.HubMessage]:
         """Yield the site's instruction whenever it changes, and heartbeats; end with the session, or after an abort."""

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from fedward_protocol.wire import federation_pb2 as pb
+from fedward_server.state import JobState, Phase
 
 HEARTBEAT_S = 2.0
 """How often both ends send a heartbeat."""
@@ -47,14 +48,39 @@ class Connection:
     is_delivered: bool = False
     """Whether the site has downloaded the completed job's model to its end."""
     advanced_at: float = 0.0
-    """When the site last reported that its evaluation advances, or else when this process started."""
+    """When the site last reported that its preparation or evaluation advances, or else when the wait began."""
+    has_advanced: bool = False
+    """Whether `advanced_at` is the time of such a report."""
+
+    def note_advance(self, now: float) -> None:
+        """Record the site's report that its preparation or evaluation advances."""
+        self.advanced_at = now
+        self.has_advanced = True
 
 
 class Connections:
-    """The connections of the plan's sites. A site that has not connected yet is away since the process started."""
+    """The connections of the plan's sites. A site that has not connected yet is away since the process started.
 
-    def __init__(self, sites: Iterable[str], now: float) -> None:
+    Attributes:
+        excused: the sites whose hospitals do not let the job run at present. The hub sends them again after a restart.
+    """
+
+    def __init__(self, sites: Iterable[str], now: float, *, has_firm_deadline: bool = False) -> None:
+        self._has_firm_deadline = has_firm_deadline
         self._connections = {site: Connection(away_since=now, advanced_at=now) for site in sites}
+        self._is_any_started = False
+        self.excused: frozenset[str] = frozenset()
+
+    def note_trainer(self, now: float) -> None:
+        """Record that a trainer runs before the first round.
+
+        The wait for the others begins with the first one, because approvals and queues can take days before that.
+        """
+        if self._is_any_started:
+            return
+        self._is_any_started = True
+        for connection in self._connections.values():
+            connection.advanced_at = now
 
     def of(self, site: str) -> Connection:
         """Return a site's connection; KeyError when it is not in the plan."""
@@ -79,11 +105,21 @@ class Connections:
         connection = self._connections[site]
         connection.progress = progress
         if progress.advances:
-            connection.advanced_at = now
+            connection.note_advance(now)
 
     def advanced(self) -> dict[str, float]:
-        """Return when each site's evaluation was last known to advance."""
+        """Return when each site's preparation or evaluation was last known to advance."""
         return {site: each.advanced_at for site, each in self._connections.items()}
+
+    def extensions(self, state: JobState) -> dict[str, float]:
+        """Return the times of `advanced` from which the deadline of the job's open phase counts."""
+        # The deadline that has cut a test off would cut it off again.
+        if self._has_firm_deadline and not state.is_test_reopened:
+            return {}
+        if state.phase is Phase.TRAINING:
+            # A restart of this process does not extend a round, which a site can miss without lasting loss.
+            return {site: each.advanced_at for site, each in self._connections.items() if each.has_advanced}
+        return self.advanced()
 
     def disconnect(self, session: Session, now: float) -> None:
         """End a session; the site is away unless it has reconnected."""

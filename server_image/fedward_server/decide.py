@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from fedward_protocol.plan import Rounds
@@ -12,6 +12,8 @@ from fedward_server.state import JobState, Phase, Step
 
 _LEAST_REOPENED_S = 1800.0
 """The least time for a test that is made up. Its trainer must first start and read its data again."""
+_EXCUSED = float("-inf")
+"""The time since which an excused site counts as away, so that every grace period for it is over."""
 _NOTHING_SCORED = (
     "no site released a score: no case has the model's labels or classes, all patients have trained the model, or "
     "the sites' policies withhold the scores (minCases); check the datasets with `fedward data check`"
@@ -56,13 +58,14 @@ class Wait:
 def start_training(delivery: Delivery, rounds: Rounds, opened: float, now: float) -> Proceed | QuorumLost | Wait:
     """Decide whether the first round starts.
 
-    It starts once all sites that have not failed are connected. After the deadline, a quorum of them is enough.
+    It starts once all sites are connected that have not failed and are not excused. After the deadline, a quorum of
+    them is enough.
     """
     left = delivery.expected - delivery.failed
     if len(left) < rounds.quorum:
         return QuorumLost(len(left))
     connected = left - delivery.away.keys()
-    if connected == left:
+    if len(connected) >= rounds.quorum and left - connected <= _excused(delivery.away):
         return Proceed()
     if now < opened + rounds.deadline_s:
         return Wait(opened + rounds.deadline_s)
@@ -98,7 +101,7 @@ def close_round(delivery: Delivery, rounds: Rounds, opened: float, now: float) -
 def end_evaluation(delivery: Delivery, rounds: Rounds, opened: float, now: float) -> Proceed | Wait:
     """Decide whether the final evaluation is over. Unlike a round it ends at the deadline without a quorum too."""
     missing = delivery.expected - delivery.arrived.keys()
-    if missing <= delivery.failed:
+    if missing <= delivery.failed | _excused(delivery.away):
         return Proceed()
     closes_at = opened + rounds.deadline_s + rounds.grace_s
     if len(delivery.arrived) >= rounds.quorum and missing <= delivery.away.keys():
@@ -130,12 +133,13 @@ def decide(
     *,
     waits_for_repair: bool = False,
     advanced: Mapping[str, float] | None = None,
+    excused: frozenset[str] = frozenset(),
 ) -> Decision:
     """Return the aggregator's next action. It depends only on the arguments, so the call can be repeated.
 
     With `waits_for_repair`, failed sites do not end the job: its round stays open until they join again.
-    `advanced` has the time at which each site's evaluation last advanced. In the final evaluation and in the test, a
-    site's deadline counts from then.
+    `advanced` has the time at which each site's preparation or evaluation last advanced. Its deadline counts from then.
+    `excused` are the sites whose hospitals do not let the job run. If the others make a quorum, none is awaited.
     """
     if state.is_over:
         return Wait(None)
@@ -151,12 +155,33 @@ def decide(
 
     if spent := _spent_sites(state, waits_for_repair=waits_for_repair):
         return Record(events.BudgetsSpent(at=now, sites=spent))
+    if len(set(state.expected_sites) - excused) >= state.plan.rounds.quorum:
+        away = {site: _EXCUSED if site in excused else since for site, since in away.items()}
     decision = _decide_phase(state, away, advanced or {}, now)
     if waits_for_repair and _is_repairable(decision, state):
         return Wait(ends_at)
     if isinstance(decision, Wait):
         return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
     return decision
+
+
+def _excused(away: Mapping[str, float]) -> set[str]:
+    return {site for site, since in away.items() if since == _EXCUSED}
+
+
+def _last_advance(state: JobState, sites: Iterable[str], advanced: Mapping[str, float]) -> float:
+    """Return when the phase opened or, if that is later, when the work of one of these sites last advanced."""
+    working = set(sites) - state.failed_sites.keys()
+    return max([state.opened_at, *(at for site, at in advanced.items() if site in working)])
+
+
+def round_counts_from(state: JobState, away: Mapping[str, float], advanced: Mapping[str, float]) -> float:
+    """Return the time from which the open round's deadline counts."""
+    missing = set(state.round_sites) - state.arrivals.keys()
+    if len(state.arrivals) >= state.plan.rounds.quorum:
+        # A site that joins late, or has restarted, prepares its cases while the others go on.
+        missing -= away.keys()
+    return _last_advance(state, missing, advanced)
 
 
 def _spent_sites(state: JobState, *, waits_for_repair: bool) -> tuple[str, ...]:
@@ -196,7 +221,8 @@ def _decide_phase(
         if not state.plan.aggregation.is_secure:
             # Having joined is enough, because sites whose windows do not overlap are never connected together.
             away = {site: since for site, since in away.items() if state.sites[site].cases is None}
-        verdict = start_training(_delivery(state, {}, away), rounds, state.opened_at, now)
+        counts_from = _last_advance(state, away.keys() & state.expected_sites, advanced)
+        verdict = start_training(_delivery(state, {}, away), rounds, counts_from, now)
         return _act_on(verdict, events.TrainingStarted(at=now), state)
     if state.plan.only_tests:
         return _decide_only_test(state, away, advanced, now)
@@ -209,7 +235,7 @@ def _decide_phase(
         verdict = close_round(_delivery(state, posted, away), rounds, masking.opened_at, now)
         return _act_on(verdict, events.MaskingStepClosed(at=now, step=masking.step, has_fine_ranges=True), state)
     if state.phase is Phase.TRAINING:
-        return _decide_round(state, away, now)
+        return _decide_round(state, away, advanced, now)
     return _decide_evaluation(state, away, advanced, now)
 
 
@@ -243,9 +269,13 @@ def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -
     return Record(events.JobFailed(at=now, reason=Reason.MASKS_LOST, message=message))
 
 
-def _decide_round(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+def _decide_round(
+    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
+) -> Record | Wait:
     arrived = {site: update.at for site, update in state.arrivals.items()}
-    verdict = close_round(_delivery(state, arrived, away), state.plan.rounds, state.opened_at, now)
+    verdict = close_round(
+        _delivery(state, arrived, away), state.plan.rounds, round_counts_from(state, away, advanced), now
+    )
     closed = events.RoundClosed(
         at=now,
         round=state.round,
@@ -264,9 +294,7 @@ def _decide_evaluation(
     # Without training the evaluations are the result, and need the quorum that updates need.
     rule = end_evaluation if rounds.count else close_round
     missing = tuple(site for site in state.expected_sites if site not in arrived)
-    awaited = set(missing) - state.failed_sites.keys()
-    advanced_at = max((at for site, at in advanced.items() if site in awaited), default=state.opened_at)
-    verdict = rule(_delivery(state, arrived, away), rounds, max(state.opened_at, advanced_at), now)
+    verdict = rule(_delivery(state, arrived, away), rounds, _last_advance(state, missing, advanced), now)
     if state.awaits_samples:
         return _act_on(verdict, events.SamplesCompared(at=now, missing=missing), state)
     ending = events.ModelSelected if state.plan.test_sites else events.JobCompleted
@@ -276,7 +304,7 @@ def _decide_evaluation(
 def _decide_test(
     state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
 ) -> Record | Wait:
-    """Complete the job once each site has sent its test, has failed, or has missed its deadline.
+    """Complete the job once each site has sent its test, has failed, is excused, or has missed its deadline.
 
     A quorum does not end the wait, because no other site can score a site's test patients.
     """
@@ -295,7 +323,8 @@ def _decide_test(
         ends_at = state.opened_at + (plan.rounds.count + 3) * allowed_s
         return min(ends_at, max(away[site], state.opened_at) + allowed_s) if site in away else ends_at
 
-    closes_at = max(map(deadline, set(state.untested_sites) - state.failed_sites.keys()), default=now)
+    awaited = set(state.untested_sites) - state.failed_sites.keys() - _excused(away)
+    closes_at = max(map(deadline, awaited), default=now)
     return Wait(closes_at) if now < closes_at else Record(events.JobCompleted(at=now, missing=state.untested_sites))
 
 

@@ -57,7 +57,6 @@ class Job:
         waits_for_repair: bool = False,
         has_firm_deadline: bool = False,
     ) -> None:
-        self._has_firm_deadline = has_firm_deadline
         self.waits_for_repair = waits_for_repair
         self.state = state
         self.journal = journal
@@ -66,7 +65,7 @@ class Job:
         self.clock = clock
         self.metrics = metrics
         self.changes = ChangeNotifier()
-        self.connections = Connections(state.plan.sites, clock.now())
+        self.connections = Connections(state.plan.sites, clock.now(), has_firm_deadline=has_firm_deadline)
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
         self._exponents: tuple[tuple[int, bool] | None, Sequence[int]] = (None, ())
@@ -178,10 +177,14 @@ class Job:
                 return min((at for at in (until, expiry) if at is not None), default=None)
 
     def _decide(self, state: JobState, now: float) -> Decision:
-        # The deadline that has cut a test off would cut it off again.
-        is_firm = self._has_firm_deadline and not state.is_test_reopened
-        advanced = None if is_firm else self.connections.advanced()
-        return decide(state, self.connections.away(), now, waits_for_repair=self.waits_for_repair, advanced=advanced)
+        return decide(
+            state,
+            self.connections.away(),
+            now,
+            waits_for_repair=self.waits_for_repair,
+            advanced=self.connections.extensions(state),
+            excused=self.connections.excused,
+        )
 
     def _decided(self, state: JobState, now: float) -> events.AnyEvent | None:
         # Decided again, because an update may have arrived before the lock was free.

@@ -24,6 +24,7 @@ from fedward_protocol.scores.known_metrics import direction_of
 from fedward_protocol.scores.shown_metrics import IN_A_SCRAPE, most_important
 from fedward_server import events
 from fedward_server.connections import Connection, Connections
+from fedward_server.decide import round_counts_from
 from fedward_server.messages import site_state
 from fedward_server.state import JobState, Phase
 
@@ -144,7 +145,8 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
     if state.phase in (Phase.TRAINING, Phase.AGGREGATING, Phase.EVALUATING):
         yield "round_opened_timestamp_seconds", (), state.opened_at
     if state.phase is Phase.TRAINING:
-        yield "round_deadline_timestamp_seconds", (), state.opened_at + plan.rounds.deadline_s
+        counts_from = round_counts_from(state, job.connections.away(), job.connections.extensions(state))
+        yield "round_deadline_timestamp_seconds", (), counts_from + plan.rounds.deadline_s
     yield "updates_arrived", (), len(state.arrivals)
     yield "quorum", (), plan.rounds.quorum
     for metric, value in state.scores.items():

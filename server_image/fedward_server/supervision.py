@@ -74,7 +74,7 @@ class Supervision:
             job.changes.notify()
 
     async def dismiss(self, request: pb.DismissRequest, context: Context) -> pb.DismissReply:
-        """Remove the requested sites from the job, and record which sites are members of the federation.
+        """Remove the requested sites from the job, and record which sites are members, and which are excused.
 
         The whole request is refused if a site to remove is not in the plan.
         """
@@ -88,6 +88,9 @@ class Supervision:
                 await job.record(partial(_dismissed, site))
             if request.HasField("members"):
                 await job.record(partial(members_changed, Members.read(request.members)))
+            if request.HasField("excused"):
+                job.connections.excused = frozenset(request.excused.sites)
+                job.changes.notify()
         return pb.DismissReply()
 
     def _check_uid(self, job: pb.JobRef) -> None:

@@ -1,4 +1,4 @@
-"""Decide whether a trainer's evaluation still advances, so that the hub keeps waiting for it."""
+"""Decide whether a trainer's preparation or evaluation still advances, so that the hub keeps waiting for it."""
 
 from __future__ import annotations
 

@@ -80,8 +80,8 @@ class Assignment:
         gateway: host:port.
         gateway_ca: the PEM file of the CA certificates that verify the gateway.
         data: the dataset's folder; without it, no cohort is kept.
-        absence_s: how long an external site prepares its cases before it connects to report that it is at work. It is
-            half of the shortest deadline that progress extends.
+        absence_s: how long a site prepares its cases before it connects to report that it is at work. It is well
+            below the shortest deadline that progress extends.
     """
 
     plan: Plan
@@ -90,7 +90,7 @@ class Assignment:
     gateway: str
     gateway_ca: Path
     data: Path | None = None
-    absence_s: float = 900.0
+    absence_s: float = 300.0
 
 
 async def take_part(assignment: Assignment, program: ProgramProcess, backoff: Backoff = BACKOFF) -> None:
@@ -193,17 +193,17 @@ class Agent:
     async def _start_program(self) -> Cases:
         if self._cohort is not None:
             await self._retry(self._cohort.fetch)
-        reporting = asyncio.create_task(self._report_preparation()) if self._plan.is_external(self._site) else None
+        reporting = asyncio.create_task(self._report_preparation())
         try:
             return await self._read_data()
         finally:
             await _cancel(reporting)
 
     async def _report_preparation(self) -> None:
-        """Report that a long preparation advances. No round waits for an external site, so its test may be open."""
+        """Report that a long preparation advances, so that the first round or the test waits for this site."""
         await asyncio.sleep(self._absence_s)
         self._activity.begin("preparation")
-        self._session = self._open_session(Cases(0, 0, 0))
+        self._session = self._open_session(Cases(0, 0, 0), is_preparing=True)
         self._report(0, "wait")
         connection = asyncio.create_task(self._session.run())
         before = None
@@ -233,7 +233,7 @@ class Agent:
             await self._retry(self._cohort.report)
         return cases
 
-    def _open_session(self, cases: Cases, planned_epsilon: float = 0.0) -> Session:
+    def _open_session(self, cases: Cases, planned_epsilon: float = 0.0, *, is_preparing: bool = False) -> Session:
         hello = pb.Hello(
             job=self._job,
             site=self._site,
@@ -247,6 +247,7 @@ class Agent:
             planned_epsilon=planned_epsilon,
             plan=self._plan.canonical(),
             packs=True,
+            is_preparing=is_preparing,
         )
         return Session(self._gateway, hello, self._measurements, self._backoff, self._activity.advances)
 
@@ -329,7 +330,12 @@ class Agent:
     async def _carry_out(self, instruction: Instruction) -> None:
         match instruction:
             case pb.Train():
-                await self._train(instruction)
+                if instruction.evaluate:
+                    self._activity.begin(instruction.SerializeToString(deterministic=True))
+                try:
+                    await self._train(instruction)
+                finally:
+                    self._activity.end()
             case pb.Evaluate():
                 score = self._test if instruction.test else self._evaluate
                 self._activity.begin(instruction.SerializeToString(deterministic=True))
@@ -348,6 +354,7 @@ class Agent:
         header = stored or await self._make_update(instruction)
         # The update may come from an earlier attempt that started from the same checkpoint.
         header.job.CopyFrom(self._job)
+        self._activity.end()
         self._report(instruction.round, "submit")
         path = self._state.update_path(instruction.round)
         cases = detach_cases(header.report, self._session.welcome)
@@ -460,6 +467,8 @@ class Agent:
         def report(progress: Progress) -> None:
             self._throughput.add(progress.cases, progress.data_wait, progress.amp_scale)
             self._gpu.uuid = progress.gpu_uuid
+            if task.output is not None and progress.stage == "train":
+                self._activity.end()  # validation and label check extend a round's deadline, but training does not
             self._report(task.round, progress.stage, progress.fraction, progress.loss)
 
         self._report(task.round, "evaluate" if task.evaluates else "train")

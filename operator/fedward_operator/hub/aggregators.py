@@ -68,15 +68,32 @@ class Aggregators:
         request = pb.DismissRequest(job=pb.JobRef(uid=uid), sites=sorted(sites))
         if members is not None:
             request.members.CopyFrom(members.message())
-        try:
-            async with self._channel(key) as channel:
-                await FederationStub(channel).Dismiss(request, timeout=_CALL_TIMEOUT_S)
-        except grpc.aio.AioRpcError as error:
-            raise UnavailableError(f"cannot dismiss revoked sites: {error.code().name}: {error.details()}") from error
+        await self._send(key, request, "dismiss revoked sites")
         if members is not None:
             self._members[key] = members.since
         if sites:
             _log.info("revoked sites dismissed", extra={"job": "/".join(key), "sites": sorted(sites)})
+
+    async def excuse(self, key: Key, uid: str, sites: frozenset[str]) -> None:
+        """Send the sites that a quorum does not wait for, unless the aggregator's last report has the same ones.
+
+        Raises:
+            UnavailableError: it did not answer.
+        """
+        _, progress = self._progress[key]
+        # An aggregator before 0.10 reports no list, and would ignore one.
+        if not progress.HasField("excused") or progress.state in rpc.FINAL_STATES:
+            return
+        if sites != set(progress.excused.sites):
+            request = pb.DismissRequest(job=pb.JobRef(uid=uid), excused=pb.Excused(sites=sorted(sites)))
+            await self._send(key, request, "excuse sites")
+
+    async def _send(self, key: Key, request: pb.DismissRequest, purpose: str) -> None:
+        try:
+            async with self._channel(key) as channel:
+                await FederationStub(channel).Dismiss(request, timeout=_CALL_TIMEOUT_S)
+        except grpc.aio.AioRpcError as error:
+            raise UnavailableError(f"cannot {purpose}: {error.code().name}: {error.details()}") from error
 
     def disconnect(self, key: Key) -> None:
         self._members.pop(key, None)

@@ -10,6 +10,7 @@ from enum import Enum
 
 from google.protobuf.json_format import Parse, ParseError
 
+from fedward_operator import reasons
 from fedward_operator.api.job import (
     FederatedJobSpec,
 )
@@ -25,6 +26,7 @@ from fedward_operator.conditions import find
 from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubSiteJobView
 from fedward_operator.pods import JobView, PodView, Problem
+from fedward_protocol.plan.evaluation import quorum_sites
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -118,6 +120,15 @@ class Observed:
         """The sites that the aggregator has removed from the job."""
         reported = self.progress.sites if self.progress else ()
         return frozenset(site.name for site in reported if site.reason == Reason.SITE_REVOKED)
+
+    @property
+    def excused(self) -> frozenset[str]:
+        """The sites that a quorum does not wait for, because they have refused the job or have not approved it yet."""
+        counted = quorum_sites(self.sites or (), self.spec.evaluation)
+        refusing = {site for site, part in self.site_jobs.items() if part.state == "Refused"}
+        undecided = {site for site, part in self.site_jobs.items() if part.reason == reasons.APPROVAL_PENDING}
+        # An external site's test is its only part, so it has until that test's deadline to approve.
+        return frozenset(refusing | undecided.intersection(counted))
 
     @property
     def early_end(self) -> pb.JobStatus | None:

@@ -418,7 +418,7 @@ class HubReconciler:
     async def _connect(self, owner: Owner, seen: Observed, decision: Decision) -> None:
         """Follow the aggregator's progress while the job runs, and disconnect from it otherwise.
 
-        Also tell the aggregator which of the job's sites have been revoked, and which are members of the federation.
+        Also tell the aggregator which of the job's sites are revoked or excused, and which are federation members.
         """
         if decision.stage is not Stage.RUNNING:
             self._aggregators.disconnect(owner.key)
@@ -430,6 +430,8 @@ class HubReconciler:
             if sites or (is_current and not self._aggregators.has_members(owner.key, seen.members)):
                 members = Members(at=seen.now.timestamp(), since=dict(seen.members))
                 await self._aggregators.dismiss(owner.key, owner.uid, sites, members)
+            if is_current:
+                await self._aggregators.excuse(owner.key, owner.uid, seen.excused)
 
     async def _remove_finalizer(self, metadata: Manifest) -> None:
         finalizers = metadata.get("finalizers", ())

@@ -374,7 +374,8 @@ def _explain(seen: Observed, why: Problem | None) -> str:
         return why.message
     if seen.progress is None:
         return "the aggregator is starting"
-    absent = ", ".join(site.name for site in seen.progress.sites if site.state == "Absent")
+    excused = seen.excused
+    absent = ", ".join(site.name for site in seen.progress.sites if site.state == "Absent" and site.name not in excused)
     if seen.progress.state == "Waiting" and absent:
         return f"waiting for {absent} to start and read the data"
     if seen.rounds == 0:

@@ -1088,6 +1088,7 @@ class Hello(_message.Message):
     TRAITS_FIELD_NUMBER: _builtins.int
     PLANNED_EPSILON_FIELD_NUMBER: _builtins.int
     PACKS_FIELD_NUMBER: _builtins.int
+    IS_PREPARING_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     software: _builtins.str
     training_cases: _builtins.int
@@ -1103,6 +1104,8 @@ class Hello(_message.Message):
     """of all rounds of DP-SGD, or 0; the gateway reserves it and does not pass it on"""
     packs: _builtins.bool
     """trainer and gateway can write packed updates (fedward_protocol.encodings.packed)"""
+    is_preparing: _builtins.bool
+    """the site cannot take part yet; this stream only reports that its preparation advances"""
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
@@ -1126,10 +1129,11 @@ class Hello(_message.Message):
         traits: _abc.Iterable[_builtins.str] | None = ...,
         planned_epsilon: _builtins.float = ...,
         packs: _builtins.bool = ...,
+        is_preparing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "versions", b"versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "packs", b"packs", "plan", b"plan", "planned_epsilon", b"planned_epsilon", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_preparing", b"is_preparing", "job", b"job", "packs", b"packs", "plan", b"plan", "planned_epsilon", b"planned_epsilon", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1169,7 +1173,7 @@ class Progress(_message.Message):
     loss: _builtins.float
     """of the last step; NaN outside training"""
     advances: _builtins.bool
-    """the final evaluation or the test has not stalled; `fraction` may be withheld meanwhile"""
+    """the preparation or the scoring has not stalled; `fraction` may be withheld meanwhile"""
     @_builtins.property
     def throughput(self) -> Global___Throughput:
         """from the trainer to its gateway, which passes on only what the hospital exports"""
@@ -2403,6 +2407,7 @@ class JobStatus(_message.Message):
     QUORUM_FIELD_NUMBER: _builtins.int
     QUORUM_MET_FIELD_NUMBER: _builtins.int
     SITES_FIELD_NUMBER: _builtins.int
+    EXCUSED_FIELD_NUMBER: _builtins.int
     LATEST_FIELD_NUMBER: _builtins.int
     BEST_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
@@ -2452,6 +2457,10 @@ class JobStatus(_message.Message):
     @_builtins.property
     def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteStatus]: ...
     @_builtins.property
+    def excused(self) -> Global___Excused:
+        """as the hub last sent it to this process; absent before release 0.10"""
+
+    @_builtins.property
     def latest(self) -> Global___ModelRef: ...
     @_builtins.property
     def best(self) -> Global___ModelRef: ...
@@ -2476,6 +2485,7 @@ class JobStatus(_message.Message):
         quorum: _builtins.int = ...,
         quorum_met: _builtins.bool = ...,
         sites: _abc.Iterable[Global___SiteStatus] | None = ...,
+        excused: Global___Excused | None = ...,
         latest: Global___ModelRef | None = ...,
         best: Global___ModelRef | None = ...,
         failure: Global___Refusal | None = ...,
@@ -2493,9 +2503,9 @@ class JobStatus(_message.Message):
         rounds_left_seconds: _builtins.float = ...,
         scoring_left_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "latest", b"latest", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__best_score: _TypeAlias = _typing.Literal["best_score"]  # noqa: Y015
     _WhichOneofArgType__best_score: _TypeAlias = _typing.Literal["_best_score", b"_best_score"]  # noqa: Y015
@@ -2870,26 +2880,54 @@ class DismissRequest(_message.Message):
     JOB_FIELD_NUMBER: _builtins.int
     SITES_FIELD_NUMBER: _builtins.int
     MEMBERS_FIELD_NUMBER: _builtins.int
+    EXCUSED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
     def sites(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def members(self) -> Global___Members: ...
+    @_builtins.property
+    def excused(self) -> Global___Excused:
+        """replaces the previous list"""
+
     def __init__(
         self,
         *,
         job: Global___JobRef | None = ...,
         sites: _abc.Iterable[_builtins.str] | None = ...,
         members: Global___Members | None = ...,
+        excused: Global___Excused | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "members", b"members"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["excused", b"excused", "job", b"job", "members", b"members"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "members", b"members", "sites", b"sites"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excused", b"excused", "job", b"job", "members", b"members", "sites", b"sites"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DismissRequest: _TypeAlias = DismissRequest  # noqa: Y015
+
+@_typing.final
+class Excused(_message.Message):
+    """The sites whose hospitals do not let the job run at present. A quorum does not wait for them, but they may join later."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SITES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def sites(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        sites: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["sites", b"sites"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Excused: _TypeAlias = Excused  # noqa: Y015
 
 @_typing.final
 class Members(_message.Message):

@@ -314,6 +314,7 @@ class Session:
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
         self._sent_at = time.monotonic()
+        self._is_preparing = False
         self.is_finished = False
 
     async def relay(self, context: AttendContext, channel: grpc.aio.Channel) -> None:
@@ -340,11 +341,13 @@ class Session:
                 self._plans.quota,
             )
             hello = await outgoing.hello(received)
+            self._is_preparing = hello.is_preparing
             stub: FederationAsyncStub = FederationStub(channel)
             try:
                 if not plan.is_external(self._token.site):
                     check_training_size(self._token, received.training_cases, self._cohorts)
-                if self._token.patient_budget:
+                # A site that still prepares its cases cannot know what the job will spend.
+                if self._token.patient_budget and not self._is_preparing:
                     await asyncio.to_thread(reserve_budget, self._ledger, self._token, plan, received)
             except RefusedError as refused:
                 if refused.reason is Reason.STORAGE_FULL:
@@ -422,8 +425,10 @@ class Session:
         message: object = await call.read()
         with self._metrics.relayed():
             while isinstance(message, pb.HubMessage):
-                outgoing.follow(message)
-                await self._pass_down(message, plan, call, context)
+                # No budget is reserved for a preparing trainer, so it gets no work, which hubs before 0.10 would send.
+                if not self._is_preparing or message.WhichOneof("body") in ("welcome", "heartbeat", "abort"):
+                    outgoing.follow(message)
+                    await self._pass_down(message, plan, call, context)
                 message = await call.read()
 
     async def _pass_down(self, message: pb.HubMessage, plan: Plan, call: AttendCall, context: AttendContext) -> None:

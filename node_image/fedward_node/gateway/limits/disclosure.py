@@ -62,6 +62,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Hello.plan": Rule.DROPPED,
     "Hello.planned_epsilon": Rule.DROPPED,
     "Hello.packs": Rule.BOUNDED,
+    "Hello.is_preparing": Rule.BOUNDED,
     "Progress.round": Rule.CHOSEN,
     "Progress.stage": Rule.BOUNDED,
     "Progress.fraction": Rule.BOUNDED,

@@ -52,6 +52,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
         ),
         software=_OWN_SOFTWARE,
         packs=message.packs,
+        is_preparing=message.is_preparing,
         training_cases=_count(message.training_cases, min_cases),
         validation_cases=_count(message.validation_cases, min_cases),
         skipped_cases=_count(message.skipped_cases, min_cases),

@@ -73,7 +73,8 @@ class RoundsSpec(Resource):
     min_sites: int = Field(1, ge=1, le=256, description="Lower bound of the quorum")
     deadline: PositiveDuration = Field(
         timedelta(minutes=30),
-        description="Time after which a quorum can close a round. If you set it, it also ends a test that advances",
+        description="Time after which a quorum can close a round. Unless you set it, it counts from the last "
+        "advance of a site's preparation or scoring",
     )
     grace: Duration = Field(
         timedelta(seconds=60),

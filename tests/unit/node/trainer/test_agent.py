@@ -491,6 +491,18 @@ async def test_dp_sgd_whose_fixed_noise_would_exceed_the_budget_is_refused_befor
     assert (refused.value.reason, program.trained) == (Reason.BUDGET_SPENT, [])
 
 
+async def test_reporting_a_preparation_does_not_let_a_job_pass_the_budget(site, hub, start):
+    class Preparing(AddOne):
+        async def start(self):
+            await hub.receive("hello")
+            return await super().start()
+
+    training = Training(batch_size=20, local_steps=1, differential_privacy=DifferentialPrivacy(noise_multiplier=3**0.5))
+    site.plan = site.plan.model_copy(update={"training": training})
+    agent = start(site, Preparing(), absence_s=0, patient_budget=PatientBudget(epsilon=4))
+    assert await refusal_of(agent) is Reason.BUDGET_SPENT
+
+
 async def test_the_hub_sees_that_an_evaluation_advances_although_its_fraction_is_withheld(site, hub, start, evaluate):
     hub.instruction = evaluate
     start(site, min_cases=3)
@@ -499,7 +511,18 @@ async def test_the_hub_sees_that_an_evaluation_advances_although_its_fraction_is
     assert (progress.advances, progress.fraction) == (True, 0)
 
 
-async def test_an_external_site_reports_a_long_preparation_and_then_its_cases(site, hub, start):
+async def test_a_rounds_validation_extends_its_deadline_and_its_training_does_not(site, hub, start, train):
+    hub.instruction = train()
+    start(site)
+    advances = {}
+    while "submit" not in advances:
+        progress = await hub.receive("progress")
+        advances[progress.stage] = progress.advances
+    assert (advances["evaluate"], advances["train"], advances["submit"]) == (True, False, False)
+
+
+@pytest.mark.parametrize("is_external", [True, False])
+async def test_a_site_reports_a_long_preparation_and_then_its_cases(site, hub, start, is_external):
     class Preparing(AddOne):
         async def start(self):
             await self.may_continue.wait()
@@ -512,9 +535,12 @@ async def test_an_external_site_reports_a_long_preparation_and_then_its_cases(si
         "evaluation": site.plan.evaluation.model_copy(update={"external_sites": (site.token().site,)}),
         "rounds": site.plan.rounds.model_copy(update={"quorum": 1}),
     }
-    site.plan = site.plan.model_copy(update=changes)
+    if is_external:
+        site.plan = site.plan.model_copy(update=changes)
     hub.heartbeat_s = 0.01
     start(site, program, absence_s=0)
-    assert (await hub.receive("progress")).advances
+    assert (await hub.receive("hello")).is_preparing
+    progress = await hub.receive("progress")
+    assert (progress.advances, progress.fraction) == (True, 0)
     program.may_continue.set()
     assert (await hub.receive("hello")).skipped_cases == 7

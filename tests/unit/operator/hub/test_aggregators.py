@@ -60,3 +60,18 @@ async def test_an_aggregator_ends_once_the_hub_has_read_the_end_even_minutes_lat
         await ending
         assert aggregators.progress(KEY, UID, 1).state == "Failed"
         aggregators.forget(KEY)
+
+
+async def test_an_aggregator_confirms_which_sites_are_excused(bench):
+    changed = asyncio.Event()
+    aggregators = observer_of(bench, changed)
+    async with bench.running():
+        aggregators.observe(KEY, UID, 1)
+        await changed.wait()
+        for sites in (frozenset({"east"}), frozenset()):
+            await aggregators.excuse(KEY, UID, sites)
+            assert bench.job.connections.excused == sites
+            while set(aggregators.progress(KEY, UID, 1).excused.sites) != sites:
+                changed.clear()
+                await changed.wait()
+        aggregators.forget(KEY)
