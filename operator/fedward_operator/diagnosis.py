@@ -18,12 +18,13 @@ from pydantic import ValidationError
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.api.statuses import conditions_of, status_of_job
+from fedward_operator.api.turn import read_turn
 from fedward_operator.api.typed_dicts import ConditionDict
 from fedward_operator.conditions import find, holds, read_time
 from fedward_operator.kube import kinds
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.manifests import Manifest
-from fedward_operator.naming import KEPT_STUDY, LABEL_COMPONENT, LABEL_SIDE, site_namespace
+from fedward_operator.naming import KEPT_STUDY, LABEL_COMPONENT, LABEL_SIDE, RETRY, site_namespace
 from fedward_operator.site import isolation
 from fedward_operator.site.terms import Objection, risks
 
@@ -189,12 +190,12 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
     labels = metadata.get("labels") or {}
     is_mirrored = labels.get(LABEL_SIDE) == "hub"  # its FederatedJob is checked instead
     is_foreign = kind == "deployment" and labels.get("app.kubernetes.io/part-of") != "fedward"
-    is_over = holds(conditions, "Completed") or holds(conditions, "Suspended")
+    is_over = holds(conditions, "Completed") or holds(conditions, "Suspended") or _is_stopped_by_hub(found)
     is_kept_study = KEPT_STUDY in (metadata.get("annotations") or {})  # it is no job, and has no conditions
     if is_mirrored or is_kept_study or is_foreign or is_over or (found.get("spec") or {}).get("revoked"):
         return
     where = f" -n {metadata['namespace']}" if "namespace" in metadata else ""
-    subject, command = f"{kind} {metadata['name']}", f"kubectl describe {kind} {metadata['name']}{where}"
+    subject, command = f"{kind} {metadata['name']}", _next_command(found, where)
     if not conditions:
         yield ObjectProblem(Level.WARNING, subject, reasons.PENDING, "no status yet; does the operator run?", command)
     connected = find(conditions, "Connected") or {}
@@ -217,6 +218,33 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
     for site in sites:
         message = site.get("message") or site["state"]
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
+
+
+def has_ended_at_hub(site_job: Manifest) -> bool:
+    """Return whether the hub has reported the end of a SiteJob's job."""
+    turn = read_turn(site_job["metadata"].get("annotations") or {})
+    return turn is not None and turn.ended
+
+
+def retry_command(site_job: Manifest) -> str | None:
+    """Return the command that starts a SiteJob's failed trainer again; None unless that can help."""
+    if not holds(conditions_of(site_job), "Failed") or has_ended_at_hub(site_job):
+        return None
+    metadata = site_job["metadata"]
+    return f'kubectl annotate sjob {metadata["name"]} -n {metadata["namespace"]} {RETRY}="$(date)" --overwrite'
+
+
+def _is_stopped_by_hub(found: Manifest) -> bool:
+    """Return whether this is a SiteJob of a paused or ended job, without a failure that the next job would repeat."""
+    if found["kind"] != kinds.SITE_JOB.name or holds(conditions_of(found), "Failed"):
+        return False
+    return bool((found.get("spec") or {}).get("suspend")) or has_ended_at_hub(found)
+
+
+def _next_command(found: Manifest, where: str) -> str:
+    if found["kind"] == kinds.SITE_JOB.name and (retry := retry_command(found)):
+        return f"{retry}  # once the cause is repaired"
+    return f"kubectl describe {found['kind'].lower()} {found['metadata']['name']}{where}"
 
 
 def outdated_rights(sites: Sequence[Manifest], with_standby: Collection[str]) -> Iterator[ObjectProblem]:

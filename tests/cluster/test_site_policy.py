@@ -131,6 +131,26 @@ def test_two_jobs_that_two_hospitals_approve_in_opposite_order_run_one_after_the
 
 
 @pytest.mark.thorough
+def test_a_hospital_is_no_longer_asked_once_a_job_has_ended(federation):
+    hospital = federation.hospital
+    north = federation.invite("north", {**POLICY, "approval": "manual"})
+    federation.start_hub()
+    federation.start_site(north)
+    federation.submit("brain", [north])
+    federation.wait_for("brain", "Running", "True", "WaitingForAdmission")
+    assert "brain" in fedward(hospital, "approve", "-n", north).stdout
+    lease = f"/apis/coordination.k8s.io/v1/namespaces/{naming.site_namespace(north)}/leases/{naming.HEARTBEAT}"
+    assert federation.hub.request("GET", lease)["metadata"]["annotations"][naming.CPU_FALLBACK] == "false"
+
+    path = f"{GROUP}/namespaces/{federation.namespace}/federatedjobs/brain"
+    federation.hub.patch(path, {"spec": {"activeDeadlineSeconds": 1}})
+
+    assert "has ended" in fedward(hospital, "watch", "brain", "-n", north).stdout
+    assert "brain" not in fedward(hospital, "approve", "-n", north).stdout
+    assert "ApprovalPending" not in fedward(hospital, "doctor", "-n", north).stdout
+
+
+@pytest.mark.thorough
 def test_the_doctor_warns_of_a_shortened_token(federation):
     north = federation.invite("north", POLICY)
     federation.start_site(north, token_days=1)

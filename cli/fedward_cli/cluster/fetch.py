@@ -32,7 +32,7 @@ from fedward_cli.records import read_closed, read_rounds
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.tracking.track import SETTINGS
 from fedward_operator import conditions, naming
-from fedward_operator.api.statuses import EndedJobDict, conditions_of, status_of_job
+from fedward_operator.api.statuses import EndedJobDict, conditions_of, status_of_job, training_start
 from fedward_operator.api.typed_dicts import FederatedJobDict
 from fedward_operator.hub.backup import job_uid
 from fedward_operator.manifests import Manifest
@@ -193,7 +193,7 @@ def _write(folder: Folder, job: Manifest, state: State) -> Path:
     failed = conditions.find(conditions_of(job), "Failed") or {}
     ended: EndedJobDict = {
         "state": state,
-        "startTime": status.get("startTime") or job["metadata"]["creationTimestamp"],
+        "startTime": training_start(status) or job["metadata"]["creationTimestamp"],
         "completionTime": status.get("completionTime"),
         "attempt": status.get("attempt", 1),
         "conditions": conditions_of(job),

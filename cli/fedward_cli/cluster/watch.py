@@ -13,7 +13,7 @@ from fedward_operator.api.statuses import status_of_job
 from fedward_operator.api.typed_dicts import FederatedJobStatusDict
 from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
-from fedward_operator.reasons import GPU_NEEDED
+from fedward_operator.reasons import GPU_NEEDED, SETTINGS_DOUBTFUL, WARNINGS_FOUND
 
 POLL_S = 2.0
 
@@ -31,11 +31,23 @@ def follow_job(
         ClusterError: there is no such job, a permission is missing, or the first request fails.
     """
     yield of_job(find_job(name, namespace, run))
+    yield from map(of_job, poll(JOBS, name, namespace, say, run, sleep))
+
+
+def poll(
+    kind: str,
+    name: str,
+    namespace: str | None,
+    say: Callable[[str], None],
+    run: Kubectl,
+    sleep: Callable[[float], None],
+) -> Iterator[Manifest]:
+    """Read a FederatedJob or a SiteJob every two seconds, and raise a ClusterError once it is deleted or forbidden."""
     is_away = False
     while True:
         sleep(POLL_S)
         try:
-            job = find(run, JOBS, name, namespace)
+            job = find(run, kind, name, namespace)
         except ForbiddenError:
             raise
         except ClusterError as error:
@@ -46,7 +58,7 @@ def follow_job(
         if job is None:
             raise ClusterError(f"the job {name} was deleted")
         is_away = False
-        yield of_job(printable(job))
+        yield printable(job)
 
 
 def of_job(job: Manifest) -> Progress:
@@ -103,6 +115,15 @@ def of_job(job: Manifest) -> Progress:
 def _announcements(status: FederatedJobStatusDict) -> Iterator[tuple[str, str]]:
     if duration := status.get("duration"):
         yield "Measured" if duration["measured"] else "Estimated", f"expected duration: {duration['message']}"
-    degraded = conditions.find(status.get("conditions") or (), "Degraded")
-    if degraded and degraded["reason"] == GPU_NEEDED:
-        yield GPU_NEEDED, f"warning: {degraded['message']}"
+    yield from hub_warnings(status)
+
+
+def hub_warnings(status: FederatedJobStatusDict) -> Iterator[tuple[str, str]]:
+    """Yield the reason and the line of each warning about a job's settings, data, speed or updates."""
+    for condition in status.get("conditions") or ():
+        reason, message = condition["reason"], condition.get("message", "")
+        has_unusual_updates = condition["type"] == "UpdatesDoubtful" and condition["status"] == "True"
+        if reason in (SETTINGS_DOUBTFUL, GPU_NEEDED) or has_unusual_updates:
+            yield reason, f"warning: {message}"
+        elif reason == WARNINGS_FOUND:
+            yield reason, f"warning: the sites' data: {message}; docs/reference/troubleshooting.md explains each code"

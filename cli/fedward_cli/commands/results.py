@@ -21,15 +21,15 @@ def register(app: typer.Typer) -> None:
 
 
 def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -> None:
-    """Show a job's progress until it ends. Exits with 1 if it failed."""
-    from fedward_cli.cluster.watch import follow_job
+    """Show a job's progress until it ends, at the hub or at a hospital. Exits with 1 if it failed."""
+    from fedward_cli.cluster.site_watch import follow_at_hub_or_site
     from fedward_cli.deprecated.documents import Documents
     from fedward_cli.deprecated.run_folder import follow_run
 
     view = progress_view() if output is Format.TEXT else Documents(output)
     is_local = ("/" in job or Path(job, "run", "lock").exists()) and is_folder(job, namespace)
     try:
-        for progress in follow_run(Path(job)) if is_local else follow_job(job, namespace, view.say):
+        for progress in follow_run(Path(job)) if is_local else follow_at_hub_or_site(job, namespace, view.say):
             view.show(progress)
             if progress.outcome == "Completed":
                 break
@@ -37,7 +37,7 @@ def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -
                 raise typer.Exit(FAILED)
     finally:
         view.close()
-    if output is Format.TEXT and not is_local:
+    if output is Format.TEXT and not is_local and not progress.is_at_site:
         warn(f"for the model and its final scores, run: fedward report {job} -n {progress.namespace}")
 
 

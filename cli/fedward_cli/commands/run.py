@@ -219,6 +219,7 @@ def _show_plan_of_hub(name: Path | None, namespace: str, output: Format, width: 
     """Print the plan of a job at a hub: as a screen of `width` columns, or without a width as a document."""
     from fedward_cli.cluster.kubectl import find_job, kubectl
     from fedward_cli.cluster.plans import read_plan
+    from fedward_cli.cluster.watch import hub_warnings
     from fedward_cli.jobs.yaml_text import dump_all
     from fedward_cli.local.plan import shown_plan
     from fedward_cli.terminal.plan_screen import plan_screen
@@ -241,6 +242,8 @@ def _show_plan_of_hub(name: Path | None, namespace: str, output: Format, width: 
         typer.echo(dump_all([document]), nl=False)
     else:
         show(output, document)
+    for _, line in hub_warnings(status_of_job(job)):
+        warn(line)
 
 
 def _save(job: JobFile, file: Path) -> None:

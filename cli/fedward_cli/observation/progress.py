@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Literal
 
 from fedward_cli.records.metrics import shown_overall
@@ -57,6 +58,8 @@ class Progress:
         is_sample: Whether the values are those of samples of the validation patients.
         trains_alone: Whether each site repeats the rounds alone, while the job is in the state Evaluating.
         announcements: The (code, line) of what a view shows once, such as the expected duration.
+        expected_end: When the hub expects the job to end; set only at a hospital.
+        is_at_site: Whether this is a hospital's view, which has no scores and no other sites.
     """
 
     name: str
@@ -76,6 +79,8 @@ class Progress:
     trains_alone: bool = False
     is_sample: bool = False
     announcements: tuple[tuple[str, str], ...] = ()
+    expected_end: datetime | None = None
+    is_at_site: bool = False
 
     @property
     def is_comparing(self) -> bool:

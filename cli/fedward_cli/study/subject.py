@@ -262,6 +262,8 @@ def _state(found: Manifest, spec: SiteJobSpec, admitted: ConditionDict) -> str:
         return f"approved by {job.approver}" + (f", with its study until {study['until']}" if study else "")
     if cover := job.status.get("coveredBy"):
         return f"covered by the study of {cover['job']}, which {cover['user']} approved"
+    if job.turn is not None and job.turn.ended and admitted.get("status") == "Unknown":
+        return "the job has ended, and needs no approval"
     if admitted.get("reason") == reasons.APPROVAL_PENDING:
         _, separator, outside_study = admitted.get("message", "").partition("; ")
         return f"waits for your approval{separator}{outside_study}"

@@ -119,7 +119,8 @@ class Lines(View):
     def _milestone_of(self, progress: Progress, seconds_left: float | None) -> tuple[object, ...]:
         state = "Training" if progress.state == "Aggregating" else progress.state
         awaited = progress.message if state.startswith("Waiting") else ""
-        return _part_of_rounds(progress), _prepared_quarters(progress), state, awaited, seconds_left is None
+        is_end_unknown = seconds_left is None and progress.expected_end is None
+        return _part_of_rounds(progress), _prepared_quarters(progress), state, awaited, is_end_unknown
 
 
 class FewLines(Lines):
@@ -178,6 +179,7 @@ class LiveTable(View):
         summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
         self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
         table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
+        table.show_header = not progress.is_at_site
         curve = self._latest_scores(progress)
         shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES - len(curve))
         for site in shown:
@@ -232,16 +234,24 @@ def _summary(progress: Progress, seconds_left: float | None) -> str:
     score = _score(progress, progress)
     is_healthy = progress.state in ("Training", "Aggregating", "Evaluating")
     repeats_round = progress.message == f"round {progress.round} of {progress.rounds}"
+    # The message of a job that has not been released counts the sites itself.
+    counts_sites = not progress.outcome and progress.state not in ("WaitingForAdmission", "WaitingForSites")
     parts = (
         f"{progress.name}: {progress.state}",
         f"round {progress.round}/{progress.rounds}" if progress.rounds and progress.round else "",
-        f"{there} of {len(progress.sites)} sites" if progress.sites and not progress.outcome else "",
+        f"{there} of {len(progress.sites)} sites" if progress.sites and counts_sites else "",
         f"{progress.label or progress.metric} {score}" if score else "",
-        in_words(seconds_left) if seconds_left is not None else "",
+        _time_left(progress, seconds_left),
         "each site now trains alone for comparison" if progress.is_comparing else "",
         "" if is_healthy or repeats_round else progress.message,
     )
     return ", ".join(filter(None, parts))
+
+
+def _time_left(progress: Progress, seconds_left: float | None) -> str:
+    if progress.expected_end is not None:
+        return f"expected to end at {progress.expected_end.astimezone():%Y-%m-%d %H:%M %Z}"
+    return in_words(seconds_left) if seconds_left is not None else ""
 
 
 def _score(scored: Progress | SiteProgress, job: Progress) -> str:

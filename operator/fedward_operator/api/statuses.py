@@ -42,6 +42,15 @@ def status_of_job(job: Manifest) -> FederatedJobStatusDict:
     return job.get("status") or {}
 
 
+def training_start(status: FederatedJobStatusDict) -> str | None:
+    """Return the time from which a report counts, which leaves out the wait for approvals."""
+    if released := status.get("releaseTime"):
+        return released
+    if status.get("state") == "Failed" and not status.get("round"):
+        return status.get("completionTime")
+    return status.get("startTime")  # a hub before 0.10 has recorded no release
+
+
 def status_of_site_job(site_job: Manifest) -> SiteJobStatusDict:
     return site_job.get("status") or {}
 

@@ -1,6 +1,7 @@
 """The priority that the hub gives a job in a site's queue, called its turn, as an annotation of the SiteJob.
 
-It is not in the spec, because sites of 0.2 cannot store a spec with unknown fields.
+It also carries the job's progress and end. It is not in the spec, because sites of 0.2 cannot store a spec with
+unknown fields.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from enum import StrEnum
 
 from pydantic import ConfigDict, Field, ValidationError
 
-from fedward_operator.api.common import Resource
+from fedward_operator.api.common import Resource, Timestamp
 
 ANNOTATION = "fedward.io/turn"
 
@@ -27,6 +28,17 @@ class Demand(StrEnum):
     """The final evaluation is open. It ends at a deadline and cannot be repeated, so it comes first."""
 
 
+class JobProgress(Resource):
+    """How far a job is, for the hospital's staff. No decision depends on it."""
+
+    model_config = ConfigDict(extra="ignore")  # the hub may have a newer version
+
+    round: int = Field(ge=0, le=10**9, description="The open round, or 0 before the first")
+    rounds: int = Field(ge=0, le=10**9, description="Total rounds")
+    time: Timestamp = Field(description="When the hub wrote this")
+    expected_end: Timestamp | None = Field(None, description="When the job will probably end")
+
+
 class Turn(Resource):
     """The priority that the hub requests for a job in a site's queue. The hospital's policy takes precedence."""
 
@@ -35,10 +47,12 @@ class Turn(Resource):
     demand: Demand = Field(Demand.NONE, description="How much the job needs the site's trainer")
     order: str = Field("", max_length=64, description="When the hub released the job; the same at all sites")
     disconnected: bool = Field(False, description="The trainer on an unreachable node has no session at the aggregator")
+    progress: JobProgress | None = Field(None, description="Sent to the sites that have admitted the job")
+    ended: bool = Field(False, description="The job has completed or failed, so the site has nothing left to do")
 
     @property
     def annotations(self) -> dict[str, str]:
-        return {ANNOTATION: self.model_dump_json(exclude_defaults=True)}
+        return {ANNOTATION: self.model_dump_json(by_alias=True, exclude_defaults=True)}
 
 
 def read_turn(annotations: Mapping[str, str]) -> Turn | None:

@@ -76,6 +76,7 @@ class FederatedJobStatusDict(TypedDict, total=False):
     repeated: RepeatedRoundDict
     replacements: list[str]
     startTime: str
+    releaseTime: str
     completionTime: str
     round: int
     rounds: int
@@ -266,6 +267,8 @@ class SiteJobStatusDict(TypedDict, total=False):
     acceptedNetworkPolicies: list[str]
     offeredUntil: str
     startedAt: str
+    progress: str
+    expectedEnd: str
     stalledSince: str
     queuePosition: int
     restarts: int

@@ -16,7 +16,7 @@ from fedward_operator.api.typed_dicts import (
     SitePolicyStatusDict,
 )
 from fedward_operator.conditions.values import find, show_time
-from fedward_operator.kube.kinds import EVENT, Kind
+from fedward_operator.kube.kinds import EVENT, SITE_POLICY, Kind
 
 if TYPE_CHECKING:
     from fedward_operator.kube.client import Client
@@ -31,6 +31,8 @@ _BUSY_S = 15.0
 _CHECK_AGAIN_S = 1.0
 
 _REPORTED = ("Admitted", "Running", "Degraded", "Tracked")
+_WARNINGS = (reasons.SETTINGS_DOUBTFUL, reasons.WARNINGS_FOUND)
+"""The reasons of the warnings about a plan and about data, which are reported once."""
 _EXPECTED = (
     reasons.COMPLETED,
     reasons.SUSPENDED,
@@ -47,6 +49,8 @@ _IN_A_ROUND = (reasons.TRAINING, reasons.AGGREGATING)
 
 def needs_event(before: ConditionDict | None, after: ConditionDict) -> bool:
     """Return whether a change of a condition is shown as an Event."""
+    if after["reason"] in _WARNINGS:
+        return before is None or before["reason"] != after["reason"]
     if after["type"] not in _REPORTED or after["status"] == "Unknown":
         return False
     if after["type"] == "Degraded":  # its message names the sites
@@ -96,6 +100,8 @@ class StatusWriter:
         """Write a status and its Events now."""
         shown = set()
         for condition in after["conditions"]:
+            if self._kind == SITE_POLICY and condition["reason"] in _WARNINGS:
+                continue  # more people can read Events than a hospital's own counts of faulty cases
             old = find(before.get("conditions") or (), condition["type"])
             # A problem of the aggregator is the reason of both Running and Degraded.
             is_repeated = condition["type"] == "Degraded" and condition["reason"] in shown
@@ -115,7 +121,7 @@ class StatusWriter:
         manifest = EVENT.manifest(
             {"namespace": about["namespace"], "name": f"{about['name']}.{digest}"},
             involvedObject={"apiVersion": self._kind.api_version, "kind": self._kind.name, **about},
-            type="Normal" if is_normal else "Warning",
+            type="Normal" if is_normal and reason not in _WARNINGS else "Warning",
             reason=reason,
             message=message[:_MAX_MESSAGE],
             source={"component": self._client.manager},

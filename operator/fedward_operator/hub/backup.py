@@ -20,7 +20,7 @@ from fedward_operator.api.typed_dicts import FederatedJobDict, FederatedJobStatu
 from fedward_operator.hub import cautions, unusual_updates
 from fedward_protocol.label_check.verdicts import SUSPECT
 
-_ALWAYS = ("planDigest", "attempt", "startTime", "rounds")
+_ALWAYS = ("planDigest", "attempt", "startTime", "releaseTime", "rounds")
 _AT_THE_END = ("completionTime", "round", "model")
 _LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked")
 """The types of conditions that the backup annotation stores, if their status is True."""

@@ -73,7 +73,7 @@ def decide(seen: Observed) -> Decision:
         repeated = _repeat_round(seen) if reason == Reason.MASKS_LOST else None
         repeats = repeated is not None or (reason == Reason.OLD_ATTEMPT and _is_restored(seen))
         if not repeats:
-            return ended
+            return _with_advice(seen, ended)
     if seen.spec.suspend:
         why = Problem(reasons.SUSPENDED, "spec.suspend is true; set it to false to resume from the last checkpoint")
         return Decision(Stage.SUSPENDED, attempt, why)
@@ -203,6 +203,16 @@ def _ended(seen: Observed, job: JobView) -> Decision:
         return Decision(Stage.FAILED, job.attempt, pod)
     text = f"{message}; {pod.reason}: {pod.message}" if pod else message
     return Decision(Stage.FAILED, job.attempt, Problem(reason or reasons.BACKOFF_LIMIT_EXCEEDED, text))
+
+
+def _with_advice(seen: Observed, ended: Decision) -> Decision:
+    """Add the next step to the message of a job that has lost its sites."""
+    if ended.why is None or ended.why.reason != Reason.QUORUM_LOST:
+        return ended
+    advice = "To try again, apply the job under a new name, and keep this one, because deleting it deletes its model"
+    if not seen.spec.wait_for_repair:
+        advice += ". With waitForRepair: true, a job waits for a failed site instead of ending"
+    return replace(ended, why=Problem(ended.why.reason, f"{ended.why.message}. {advice}"))
 
 
 def _finished(seen: Observed, stage: Stage, why: Problem) -> Decision:

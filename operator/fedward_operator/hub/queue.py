@@ -46,6 +46,11 @@ class Standing:
     position: int | None = None
     again_s: float | None = None
 
+    @property
+    def released_at(self) -> datetime | None:
+        """When the job's trainers were allowed to start; None while too few sites have admitted it."""
+        return next((conditions.read_time(turn.order) for turn in self.turns.values() if turn.order), None)
+
 
 def standing_of(seen: Observed) -> Standing:
     """Compute the priority that a running job requests in each site's queue, and what the job is waiting for."""
@@ -164,6 +169,7 @@ def _waits_for(seen: Observed, counted: Sequence[str], admitting: Sequence[str],
         if declined and len(counted) - len({*declined, *failed}) < quorum:
             text = f"the job cannot reach its quorum of {quorum}, because it was declined by {', '.join(declined)}"
             return Problem(reasons.WAITING_FOR_ADMISSION, text)
+        against += [f"{site} (no answer yet)" for site in counted if site not in answered]
         return Problem(reasons.WAITING_FOR_ADMISSION, f"{count}; waiting for {', '.join(against)}")
     places = [
         f"place {part.position} in the queue of {site}" if part.position else f"in the queue of {site}"

@@ -26,11 +26,11 @@ from fedward_operator.hub.certificates import HubAuthority
 from fedward_operator.hub.children import Owner, owner_labels
 from fedward_operator.hub.decide import START_OVER, decide
 from fedward_operator.hub.effort import sites_with_gpu
+from fedward_operator.hub.job_progress import standing_with_progress
 from fedward_operator.hub.members import members_of, revoked_of
 from fedward_operator.hub.namespaces import ResearchNamespaces, forbidden
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage
 from fedward_operator.hub.planner import Planner, PlanReference, recorded_plan
-from fedward_operator.hub.queue import Standing, standing_of
 from fedward_operator.hub.settings import HubSettings
 from fedward_operator.hub.status import build_status, invalid_status
 from fedward_operator.hub.tracking import TrackerReconciler
@@ -118,7 +118,7 @@ class HubReconciler:
             # Record a plan, which makes the spec immutable, an attempt and a replacement before acting on them.
             started = build_status(seen, decision, digest)
             await self._writer.write(owner.metadata, status, started)
-        standing = standing_of(seen) if decision.stage is Stage.RUNNING else Standing()
+        standing = standing_with_progress(seen, decision.stage)
         refused = None
         if not isinstance(plan, Problem):
             refused = await self._apply_children(owner, job, spec, plan, decision, standing.turns)
@@ -392,7 +392,8 @@ class HubReconciler:
             for each in site_jobs
             if not (each.suspend or each.deleting or (keep_ended and each.ended))
         }
-        writes = await self._site_job_writes(owner, spec, plan, running, {}, suspend=True)
+        turns = dict.fromkeys(running, Turn(ended=keep_ended))
+        writes = await self._site_job_writes(owner, spec, plan, running, turns, suspend=True)
         stopping = [
             each
             for each in self._caches.aggregators.of(owner.key)

@@ -148,6 +148,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "repeated": decision.repeated or before.get("repeated"),
         "replacements": decision.replacements or (None if stage is Stage.SUSPENDED else before.get("replacements")),
         "startTime": start_time,
+        "releaseTime": _release_time(before, stage, standing, current_round),
         "completionTime": before.get("completionTime") or (conditions.show_time(seen.now) if stage in ENDED else None),
         "round": current_round,
         "rounds": seen.rounds,
@@ -170,6 +171,17 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     }
     checked = FederatedJobStatus.model_validate({key: value for key, value in document.items() if value is not None})
     return cast(FederatedJobStatusDict, checked.as_stored())
+
+
+def _release_time(before: FederatedJobStatusDict, stage: Stage, standing: Standing, current_round: int) -> str | None:
+    """Return when the wait for approvals ended. Like `startTime`, it begins anew after a suspension."""
+    if stage is Stage.SUSPENDED:
+        return None
+    if standing.released_at is not None:
+        return before.get("releaseTime") or conditions.show_time(standing.released_at)
+    if stage is Stage.RUNNING and current_round == 0:
+        return None  # the job waits for its sites again, and has trained nothing
+    return before.get("releaseTime")
 
 
 def inherited_task(choices: Sequence[ChoiceInStatusDict]) -> str | None:

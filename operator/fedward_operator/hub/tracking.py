@@ -10,7 +10,7 @@ import logging
 
 from fedward_operator import naming
 from fedward_operator.api.job import CREDENTIALS, FederatedJobSpec
-from fedward_operator.api.statuses import EndedJobDict
+from fedward_operator.api.statuses import EndedJobDict, training_start
 from fedward_operator.api.typed_dicts import FederatedJobDict
 from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubCaches, own
@@ -119,7 +119,7 @@ class TrackerReconciler:
         ended: EndedJobDict = {
             "state": "Completed" if decision.stage is Stage.COMPLETED else "Failed",
             "attempt": decision.attempt,
-            "startTime": status.get("startTime"),
+            "startTime": training_start(status),
             "completionTime": status["completionTime"],
             "reason": decision.why.reason if decision.why else None,
             "message": decision.why.message if decision.why else None,

@@ -9,6 +9,7 @@ from enum import Enum
 
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.api.turn import Turn
 from fedward_operator.api.typed_dicts import ConditionDict, SiteJobStatusDict
 from fedward_operator.pods import JobView, PodView, Problem, diagnose
 from fedward_operator.replacements import plan_replacement
@@ -59,6 +60,7 @@ class ObservedSiteJob:
         place: the job's place in the queue, if it is not selected.
         stranded: the problem to report, with its remedy, if a trainer's pod does not stop.
         may_replace: another trainer can safely run although such a pod exists.
+        turn: what the hub has last sent about the job's priority, progress and end.
     """
 
     spec: SiteJobSpec
@@ -74,6 +76,7 @@ class ObservedSiteJob:
     place: Place = field(default_factory=Place)
     stranded: Problem | None = None
     may_replace: bool = False
+    turn: Turn = field(default_factory=Turn)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,8 @@ class SiteJobDecision:
 def decide(seen: ObservedSiteJob) -> SiteJobDecision:
     if (ended := _ended(seen)) is not None:
         return ended
+    if seen.turn.ended:
+        return SiteJobDecision(SiteJobStage.SUSPENDED, Problem(reasons.SUSPENDED, "the job has ended at the hub"))
     if seen.spec.suspend:
         return SiteJobDecision(SiteJobStage.SUSPENDED, Problem(reasons.SUSPENDED, "the hub has suspended the job"))
     match seen.verdict:

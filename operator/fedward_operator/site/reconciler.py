@@ -15,6 +15,7 @@ from pydantic import ValidationError
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.api.turn import Turn
 from fedward_operator.api.typed_dicts import SiteJobStatusDict, StudyApprovalDict
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube import kinds
@@ -338,6 +339,7 @@ class SiteJobReconciler:
             stranded=find_stranded(caches.pods.of(job.name), now),
             # The old trainer may still run. It must neither share a volume with the new one nor take its session.
             may_replace=not has_claim and job.turn is not None and job.turn.disconnected,
+            turn=job.turn or Turn(),
         )
 
     def _admit(self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> Admission:

@@ -7,6 +7,7 @@ from typing import cast
 
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobStatus
+from fedward_operator.api.turn import JobProgress
 from fedward_operator.api.typed_dicts import RequeuedDict, SiteJobStatusDict
 from fedward_operator.conditions import ConditionState
 from fedward_operator.pods import Problem
@@ -31,15 +32,18 @@ def build_status(
     is_stalled = is_stalled or _stays_stalled(seen, decision, of_attempt)
     is_queued = reason is not None and reason.reason in WITHOUT_SLOT
     findings = tuple(_conditions(seen, decision))
+    progress = None if decision.stage is SiteJobStage.COMPLETED else seen.turn.progress
     document = {
         "observedGeneration": seen.generation,
         "attempt": seen.spec.attempt,
         "state": state,
-        "message": reason.message[:2048] if reason else "",
+        "message": reason.message[:2048] if reason else _describe_progress(state, progress),
         "approvalDigest": approval_digest,
         "approval": approval,
         "approvedDigest": approval_digest if approval else None,
         "startedAt": started,
+        "progress": f"{progress.round}/{progress.rounds}" if progress else None,
+        "expectedEnd": progress.expected_end if progress and decision.stage is SiteJobStage.RUNNING else None,
         "stalledSince": of_attempt.get("stalledSince", conditions.show_time(seen.now)) if is_stalled else None,
         "restarts": max(of_attempt.get("restarts", 0), decision.restarts) or None,
         "replacements": decision.replacements or of_attempt.get("replacements"),
@@ -51,6 +55,15 @@ def build_status(
     }
     status = SiteJobStatus.model_validate({name: value for name, value in document.items() if value is not None})
     return cast(SiteJobStatusDict, status.as_stored())
+
+
+def _describe_progress(state: str, progress: JobProgress | None) -> str:
+    if progress is None or state != reasons.TRAINING:
+        return ""
+    parts = [f"round {progress.round} of {progress.rounds}"] if progress.round else []
+    if progress.expected_end:
+        parts.append(f"expected to end at {progress.expected_end}")
+    return ", ".join(parts)
 
 
 def _stays_stalled(seen: ObservedSiteJob, decision: SiteJobDecision, before: SiteJobStatusDict) -> bool:
@@ -83,6 +96,8 @@ def _conditions(seen: ObservedSiteJob, decision: SiteJobDecision) -> Iterator[Co
     match seen.verdict:
         case Rejected(reason, message):
             yield ConditionState("Admitted", False, reason, message)
+        case Pending(reasons.APPROVAL_PENDING) if seen.turn.ended:
+            yield ConditionState("Admitted", None, reasons.SUSPENDED, "the job has ended, and needs no approval")
         case Pending(reason, message):
             yield ConditionState("Admitted", None, reason, message)
         case Admitted():

@@ -815,8 +815,8 @@ spec:
                     maximum: 256
                   deadline:
                     type: string
-                    description: 'Time after which a quorum can close a round. If you set it, it also ends a test that advances.
-                      Default: "30m"'
+                    description: 'Time after which a quorum can close a round. Unless you set it, it counts from the last
+                      advance of a site''s preparation or scoring. Default: "30m"'
                     pattern: ^([0-9]{1,4}h)?([0-9]{1,6}m)?([0-9]{1,8}(\.[0-9]{1,3})?s)?$
                     maxLength: 32
                   grace:
@@ -1289,7 +1289,7 @@ spec:
                 default: false
               activeDeadlineSeconds:
                 type: integer
-                description: Fail the job after this time
+                description: Fail the job this long after status.startTime, even if it still waits for approvals
                 minimum: 1
                 maximum: 31536000
               ttlSecondsAfterFinished:
@@ -1384,7 +1384,11 @@ spec:
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               startTime:
                 type: string
-                description: When the job started or resumed
+                description: When the job started or resumed; it may then wait for approvals
+                pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+              releaseTime:
+                type: string
+                description: When enough sites had admitted it; the report's time counts from then
                 pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               completionTime:
                 type: string

@@ -350,6 +350,14 @@ spec:
                 type: string
                 description: When this attempt's trainer was created
                 pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+              progress:
+                type: string
+                description: 'Current and total rounds, up to 30 s late: 7/30'
+                maxLength: 32
+              expectedEnd:
+                type: string
+                description: When the hub expects the job to end, while it advances
+                pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               stalledSince:
                 type: string
                 description: Since when the job has a slot and no running trainer

@@ -102,6 +102,8 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
         None, description="End of the dataset's last day, which still applies if the dataset leaves the policy"
     )
     started_at: Timestamp | None = Field(None, description="When this attempt's trainer was created")
+    progress: str | None = Field(None, max_length=32, description="Current and total rounds, up to 30 s late: 7/30")
+    expected_end: Timestamp | None = Field(None, description="When the hub expects the job to end, while it advances")
     stalled_since: Timestamp | None = Field(None, description="Since when the job has a slot and no running trainer")
     queue_position: int | None = Field(None, ge=1, description="Its place among the jobs that wait for a slot")
     restarts: int | None = Field(None, ge=1, description="Fresh pods for a program that kept failing")

@@ -115,7 +115,12 @@ class FederatedJobSpec(deprecated.JobFields):
     pod_template: PodTemplate = Field(PodTemplate(node_selector={}), description="Preferences for the trainer's pod")
     image: Image | None = Field(None, description="Trainer image; each site's own if left out")
     suspend: bool = Field(False, description="Stop the job; it resumes from its last checkpoint")
-    active_deadline_seconds: int | None = Field(None, ge=1, le=31_536_000, description="Fail the job after this time")
+    active_deadline_seconds: int | None = Field(
+        None,
+        ge=1,
+        le=31_536_000,
+        description="Fail the job this long after status.startTime, even if it still waits for approvals",
+    )
     ttl_seconds_after_finished: int | None = Field(
         None, ge=0, le=31_536_000, description="Delete the finished job after this time"
     )

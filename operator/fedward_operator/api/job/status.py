@@ -124,7 +124,12 @@ class FederatedJobStatus(Resource):
     replacements: tuple[Timestamp, ...] | None = Field(
         None, max_length=64, description="Creation times of the aggregators that were replaced after restarts of a node"
     )
-    start_time: Timestamp | None = Field(None, description="When the job started or resumed")
+    start_time: Timestamp | None = Field(
+        None, description="When the job started or resumed; it may then wait for approvals"
+    )
+    release_time: Timestamp | None = Field(
+        None, description="When enough sites had admitted it; the report's time counts from then"
+    )
     completion_time: Timestamp | None = Field(None, description="When the job completed or failed")
     round: int = Field(0, ge=0, description="Current round")
     rounds: int = Field(0, ge=0, description="Total rounds")

@@ -170,6 +170,10 @@ async def through_a_session(site, hub):
     site.plan = site.plan.model_copy(update={"evaluation": sampled})
     hello = site.hello(traits=["SlicesUndrawn"])
     filled(hello.hello)
+    preparing = await site.connect(hello)
+    yield pb.SiteMessage(hello=await hub.receive("hello"))
+    preparing.cancel()
+    hello.hello.is_preparing = False  # or the trainer would get no instruction
     call = await site.connect(hello, exports=("casesPerSecond", "gpuUtilisation"))
     yield pb.SiteMessage(hello=await hub.receive("hello"))
     hub.send(pb.HubMessage(evaluate=filled(pb.Evaluate(), without=["test"])))

@@ -1,0 +1,94 @@
+"""What researcher, aggregator and hospitals learn while a job waits for approvals, trains and ends."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+from tests.unit.operator.hub.factories import (
+    NOON,
+    SITES,
+    SimulatedJob,
+    aggregator,
+    observed,
+    pod,
+    progress,
+    site_job,
+    site_jobs,
+    spec,
+)
+
+from fedward_operator.api.statuses import training_start
+from fedward_operator.api.turn import Turn, read_turn
+from fedward_operator.conditions import find
+from fedward_operator.hub.job_progress import standing_with_progress
+from fedward_operator.hub.observed import PlanNotes, Stage
+
+UNSIGNED = {site: replace(site_job(site, state="Waiting", reason="ApprovalPending"), turn=Turn()) for site in SITES}
+SERVING = {"aggregator": aggregator(), "pods": [replace(pod(), ready=True)]}
+
+
+def test_the_wait_for_approvals_is_no_training_time():
+    job = SimulatedJob().after(site_jobs=UNSIGNED, **SERVING)
+    assert "releaseTime" not in job.status
+    job.after(86_400, site_jobs=site_jobs(), **SERVING)
+    job.after(60, site_jobs=site_jobs(), aggregator=aggregator(complete=True))
+    assert job.status["startTime"] == "2026-03-01T12:00:00Z"
+    assert training_start(job.status) == "2026-03-02T12:00:00Z"
+
+
+def test_a_job_that_nobody_approves_fails_at_its_active_deadline_without_training_time():
+    facts = {"spec": spec(activeDeadlineSeconds=5), "site_jobs": UNSIGNED, **SERVING}
+    job = SimulatedJob().after(**facts).after(10, **facts)
+    assert job.condition("Failed") == ("True", "DeadlineExceeded")
+    assert training_start(job.status) == "2026-03-01T12:00:10Z"
+
+
+def test_the_first_message_names_every_awaited_hospital():
+    job = SimulatedJob().after(site_jobs={"east": UNSIGNED["east"]}, **SERVING)
+    message = find(job.status["conditions"], "Running")["message"]
+    assert [site for site in SITES if site not in message] == []
+
+
+@pytest.mark.parametrize("event", [("SettingsChecked", "SettingsDoubtful"), ("DatasetsValid", "WarningsFound")])
+def test_a_warning_is_one_event_before_anybody_approves(event):
+    job = SimulatedJob().after(new_notes=PlanNotes(5, (), "north: LabelMapEmpty 9", "too few test patients"))
+    assert job.after(10, site_jobs=UNSIGNED).events.count(event) == 1
+
+
+@pytest.mark.parametrize(
+    ("state", "reason", "is_external", "is_excused"),
+    [
+        ("Refused", "Declined", False, True),
+        ("Refused", "GpuNotAllocated", True, True),
+        ("Waiting", "ApprovalPending", False, True),
+        ("Waiting", "ApprovalPending", True, False),
+        ("Waiting", "OutsideWindow", False, False),
+        ("Pending", "", False, False),
+    ],
+)
+def test_which_sites_are_excused(state, reason, is_external, is_excused):
+    wanted = spec(evaluation={"externalSites": ["east"]}) if is_external else spec()
+    seen = observed(spec=wanted, site_jobs=site_jobs(site_job("east", state=state, reason=reason)))
+    assert seen.excused == ({"east"} if is_excused else set())
+
+
+def test_only_admitting_sites_get_the_progress_and_at_most_twice_a_minute():
+    status = {"duration": {"seconds": 3600, "slowestSite": "north", "measured": False, "message": ""}}
+    parts = site_jobs(UNSIGNED["east"])
+
+    def standing(seconds, current):
+        seen = observed(status, NOON + timedelta(seconds=seconds), site_jobs=parts, progress=current, **SERVING)
+        return standing_with_progress(seen, Stage.RUNNING)
+
+    turns = standing(0, progress("Waiting", 0)).turns
+    assert turns["east"].progress is None
+    assert turns["north"].progress.expected_end == "2026-03-01T13:00:00Z"
+    parts = {site: replace(part, turn=read_turn(turns[site].annotations)) for site, part in parts.items()}
+    early = standing(10, progress(round_=2))
+    assert (early.turns, early.again_s) == (turns, 20)
+    assert standing(30, progress(round_=2)).turns["north"].progress.round == 2
+
+
+def test_a_hospital_that_has_not_decided_learns_at_once_that_the_job_has_completed():
+    turns = standing_with_progress(observed(site_jobs=site_jobs(UNSIGNED["east"])), Stage.COMPLETED).turns
+    assert turns == {"east": Turn(ended=True)}
