@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+from fedward_autoconfig.estimate.phases import Phase
 from fedward_operator import conditions, reasons
 from fedward_operator.api.turn import JobProgress
 from fedward_operator.hub.duration import current_duration
@@ -68,8 +69,11 @@ def _remaining_s(seen: Observed) -> float | None:
     duration = current_duration(seen)
     if duration is None or seen.progress is None:
         return None
-    closed_rounds = max(0, seen.progress.round - 1)
-    return duration["seconds"] * (1 - closed_rounds / max(1, seen.rounds))
+    if "remainingSeconds" in duration:
+        return duration["remainingSeconds"]
+    if seen.progress.round == 0:
+        return duration["seconds"]
+    return duration["seconds"] - duration.get("phases", {}).get(Phase.PREPROCESSING, 0)
 
 
 def _is_news(current: JobProgress, sent: JobProgress | None) -> bool:
