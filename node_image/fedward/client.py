@@ -19,13 +19,14 @@ from fedward.cases import Case
 from fedward.exchange import DivergedError
 from fedward.initial import load_initial
 from fedward.job_file import VARIABLE, Job, job
-from fedward.models import Arrays, Model, arrays_of, check_first, check_tied
+from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, tied_parameters
 from fedward.splits import Split, T, by_part, has_test, identifiers, is_external, place
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
 from fedward.tensor_roles import write_roles
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import write_tensors
+from fedward_protocol.tensors import digest_tensors, write_tensors
+from fedward_protocol.tied_tensors import header_with_aliases
 
 __all__ = ["VARIABLE", "Arrays", "DivergedError", "Federation", "Job", "Metric", "Model", "Task", "connect", "job"]
 
@@ -48,7 +49,7 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     current = job()
     if current.initial is not None:
         first, left_out = _first_model(model, current)
-        write_tensors(current.initial, first)
+        write_tensors(current.initial, first, _first_header(model, first, current))
         write_roles(model, left_out)
         sys.exit(0)
     if current.socket is None:
@@ -70,6 +71,15 @@ def _first_model(model: Model, current: Job) -> tuple[Arrays, list[str]]:
     check_first(first, current.plan["model"]["local"], current.plan["model"].get("trainable", ()))
     check_tied(model, current.plan["model"]["local"])
     return first, left_out
+
+
+def _first_header(model: Model, first: Arrays, current: Job) -> dict[str, str]:
+    """Return the safetensors metadata of the first model, which list its tied parameters."""
+    only_evaluates = current.weights is not None and not current.plan["rounds"]["count"]
+    if only_evaluates and digest_tensors(first) == current.plan["model"].get("initial"):
+        # A model without metadata keeps its SHA-256 in a job that only evaluates it.
+        return {}
+    return header_with_aliases(tied_parameters(model))
 
 
 class Federation:

@@ -76,6 +76,19 @@ def tied_names(model: Model, names: Iterable[str] = ()) -> dict[str, str]:
     return {name: last[memory] for name, memory in memories.items() if name != last[memory]}
 
 
+def tied_parameters(model: Model) -> dict[str, str]:
+    """Return the part of `tied_names` that stays tied: the names of one and the same parameter object.
+
+    Buffers or arrays that only share their memory are separated by an assignment, or by a move to the GPU.
+    """
+    try:
+        parameters = dict(unwrapped(model).named_parameters(remove_duplicate=False))
+    except (AttributeError, TypeError):  # a mapping, or a module with its own named_parameters()
+        return {}
+    pairs = tied_names(model).items()
+    return {alias: name for alias, name in pairs if alias in parameters and parameters[alias] is parameters.get(name)}
+
+
 def check_tied(model: Model, local: Sequence[str]) -> None:
     """Refuse tied weights of which one name matches a pattern in `local` and the other does not.
 

@@ -115,7 +115,7 @@ class Attendance:
                     if instruction.HasField("abort"):
                         return
                     continue
-                step = masking_step(job.state, session.site, await job.exponents())
+                step = masking_step(job.state, session.site, await job.exponents(), job.aliases)
                 if step is not None and step != masked:
                     yield step
                     masked = step

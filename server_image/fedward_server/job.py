@@ -16,6 +16,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.secure_aggregation import exponents
 from fedward_protocol.tensors import Layout, TensorFile
+from fedward_protocol.tied_tensors import unsent_aliases
 from fedward_server import events
 from fedward_server.aggregation import Aggregated, aggregate_round, check_enough
 from fedward_server.connections import ChangeNotifier, Clock, Connections, wait_for_change
@@ -68,6 +69,7 @@ class Job:
         self.connections = Connections(state.plan.sites, clock.now(), has_firm_deadline=has_firm_deadline)
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
+        self._aliases: Sequence[str] | None = None
         self._exponents: tuple[tuple[int, bool] | None, Sequence[int]] = (None, ())
 
     @property
@@ -87,6 +89,13 @@ class Job:
                 raise RefusedError(Reason.MODEL_UNKNOWN, "the initial model is not there yet")
             self._layout = Layout.read(self.models.path(self.state.latest.round))
         return self._layout
+
+    @property
+    def aliases(self) -> Sequence[str]:
+        """The names of tied tensors that masked updates can omit. It is empty until secure aggregation begins."""
+        if self._aliases is None and self.state.masking is not None:
+            self._aliases = sorted(unsent_aliases(self.layout, self.plan.model))
+        return self._aliases or ()
 
     async def exponents(self) -> Sequence[int]:
         """Return for each tensor the exponent e, such that secure aggregation can encode its update within ±2^e.

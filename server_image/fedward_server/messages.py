@@ -269,7 +269,9 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
     return pb.HubMessage(wait=pb.Wait(why=why))
 
 
-def masking_step(state: JobState, site: str, exponents: Sequence[int]) -> pb.HubMessage | None:
+def masking_step(
+    state: JobState, site: str, exponents: Sequence[int], aliases: Sequence[str] = ()
+) -> pb.HubMessage | None:
     """Return the step of secure aggregation that the site's gateway must answer; None if no answer is due."""
     masking = state.masking
     if masking is None or state.can_aggregate or state.is_over:
@@ -279,9 +281,12 @@ def masking_step(state: JobState, site: str, exponents: Sequence[int]) -> pb.Hub
     posts = masking.received(masking.step - 1)
     if masking.step == Step.CHECK_CONSISTENCY and state.closed is not None:
         posts = dict(state.closed.counted)
-    ranges = exponents if masking.step == Step.MASK else ()
     open_step = cast("pb.MaskingStep.Step.ValueType", masking.step)
-    return pb.HubMessage(masking=pb.MaskingStep(round=state.round, step=open_step, posts=posts, exponents=ranges))
+    step = pb.MaskingStep(round=state.round, step=open_step, posts=posts)
+    if masking.step == Step.MASK:
+        step.exponents.extend(exponents)
+        step.aliases.extend(aliases)
+    return pb.HubMessage(masking=step)
 
 
 def _failure_message(failure: events.JobFailed) -> pb.Refusal:

@@ -12,6 +12,7 @@ from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile, Values
+from fedward_protocol.tied_tensors import unsent_aliases
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.state import Masking
@@ -45,6 +46,7 @@ class UnmaskedMean:
         digest: bytes,
     ) -> None:
         self._model = model
+        self._aliases = unsent_aliases(model.layout, plan.model)
         self._files = [open_update(path, model.layout, "fp32") for _, path in arrived]
         ranges = secagg.exponents(model, plan, has_fine_ranges=masking.has_fine_ranges)
         self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges)
@@ -78,6 +80,8 @@ class UnmaskedMean:
 
     def read(self, name: str, start: int, stop: int) -> Values:
         """Return the mean of elements start…stop of a tensor."""
+        # Only gateways of version 0.9 and earlier send an alias, so its masks do not cancel out.
+        name = self._aliases.get(name, name)
         total = np.zeros(stop - start, np.uint32)
         for file in self._files:
             total += file.read(name, start, stop).view(np.uint32)

@@ -10,10 +10,11 @@ HEAD = 20_000
 
 
 class Module(dict):
-    """Names its frozen parameters as a torch module does."""
+    """Names its frozen and tied parameters as a torch module does."""
 
     def named_parameters(self, **_):
-        return [(name, SimpleNamespace(requires_grad=name != "backbone")) for name in self]
+        parameters = {id(values): SimpleNamespace(requires_grad=name != "backbone") for name, values in self.items()}
+        return [(name, parameters[id(values)]) for name, values in self.items()]
 
 
 def initial_model():

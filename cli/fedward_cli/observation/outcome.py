@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from importlib.metadata import version
-from math import prod
 from pathlib import Path
 from statistics import fmean
 from typing import Any, Literal
@@ -46,13 +45,13 @@ from fedward_protocol.label_check.verdicts import not_reported
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.privacy import shared_noise
-from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates import roc
 from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.tensors import Layout
+from fedward_protocol.tied_tensors import count_parameters
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
@@ -312,7 +311,7 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
     else:
         write_monai_bundle(folder, plan)
     whole = folder.model if plan.model.script else folder.bundle / WEIGHTS
-    return sum(prod(spec.shape) for spec in Layout.read(whole).specs if spec.name not in PROFILES)
+    return count_parameters(Layout.read(whole))
 
 
 def with_delivered_file(result: Result, folder: Folder, plan: Plan) -> Result:

@@ -2160,6 +2160,7 @@ class MaskingStep(_message.Message):
     STEP_FIELD_NUMBER: _builtins.int
     POSTS_FIELD_NUMBER: _builtins.int
     EXPONENTS_FIELD_NUMBER: _builtins.int
+    ALIASES_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     step: Global___MaskingStep.Step.ValueType
     @_builtins.property
@@ -2170,6 +2171,10 @@ class MaskingStep(_message.Message):
     def exponents(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """in MASK: the range of each tensor is 2 to this power"""
 
+    @_builtins.property
+    def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """in MASK: the names of tied tensors that the hub does not read, and a site may omit"""
+
     def __init__(
         self,
         *,
@@ -2177,10 +2182,11 @@ class MaskingStep(_message.Message):
         step: Global___MaskingStep.Step.ValueType = ...,
         posts: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         exponents: _abc.Iterable[_builtins.int] | None = ...,
+        aliases: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["exponents", b"exponents", "posts", b"posts", "round", b"round", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "exponents", b"exponents", "posts", b"posts", "round", b"round", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,16 +6,18 @@ import pytest
 import fedward
 from fedward.client import VARIABLE, Job
 from fedward.exchange import Exchange
+from fedward.models import arrays_of
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
+from fedward_protocol.tied_tensors import header_with_aliases
 
 
 @pytest.fixture
 def start(tmp_path, monkeypatch):
     """Return a function that writes the file of a job with these local tensors."""
 
-    def write(*local, **fields):
-        plan = {"model": {"local": local}}
+    def write(*local, sections=None, **fields):
+        plan = {"model": {"local": local}} | (sections or {})
         job = Job(plan, "north", (tmp_path,), tmp_path, **fields)
         job.write(tmp_path / "job.json")
         fedward.job.cache_clear()
@@ -50,3 +52,29 @@ def test_noise_between_the_copies_is_no_part_of_the_next_update(start, tmp_path)
     exchange.write(model)
     sent = read_tensors(tmp_path / "out")
     assert [(sent[name] - received[name]).tolist() for name in received] == [[0.25, 0.25]] * 2
+
+
+def test_a_secure_job_refuses_parameters_that_were_untied_after_the_first_model(start, tmp_path):
+    model = {"input": np.zeros(2, "f4"), "skip": np.zeros(2, "f4")}
+    write_tensors(tmp_path / "model", model, header_with_aliases({"input": "skip"}))
+    fields = {"model": tmp_path / "model", "output": tmp_path / "out", "round": 1, "trains": True, "steps": 0}
+    exchange = Exchange(start(sections={"aggregation": {"secure": True}}), fields)
+    exchange.load(model)
+    model["input"] += 1
+    with pytest.raises(RefusedError, match="untie"):
+        exchange.write(model)
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize("aliases", [{}, {"0.weight": "1.weight"}], ids=["of version 0.9", "of today"])
+def test_a_model_that_is_only_evaluated_keeps_its_bytes(start, tmp_path, aliases):
+    import torch
+
+    layer = torch.nn.Linear(2, 2, bias=False)
+    network = torch.nn.Sequential(layer, layer)
+    file = write_tensors(tmp_path / "given", arrays_of(network), header_with_aliases(aliases))
+    model = {"local": (), "initial": file.digest.hex()}
+    start(sections={"model": model, "rounds": {"count": 0}}, initial=tmp_path / "first", weights=tmp_path / "given")
+    with pytest.raises(SystemExit):
+        fedward.connect(network)
+    assert (tmp_path / "first").read_bytes() == (tmp_path / "given").read_bytes()

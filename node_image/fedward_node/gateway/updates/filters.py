@@ -327,7 +327,7 @@ def filter_update(
             packs = is_packed(raw) or encoding in first_release.ENCODINGS
             masked = mask(source, model) if mask else None
             if masked is not None:  # an aggregator of an earlier release unmasks all tensors
-                source = Without(masked, unshared if packs else ())
+                source = Without(masked, unshared | masked.aliases if packs else ())
             with out.open("wb") as file:
                 written = write_update(file, source, model, encoding, packs=packs)
             if masked is None:

@@ -69,12 +69,17 @@ class MaskedUpdate:
     """An update with the random masks of secure aggregation added, as the aggregator receives it.
 
     Its values are 32-bit integers, which are stored as if they were fp32.
+
+    Attributes:
+        aliases: The tensors that the hub does not read. Omit them together with their masks: masked zeros would let a
+            hub that names them to all sites but one read that site's values.
     """
 
     update: BlockSource
     numbers: secagg.FixedPoint
     cases: int
     masks: Sequence[secagg.Mask]
+    aliases: frozenset[str] = frozenset()
 
     @property
     def samples(self) -> int:
@@ -163,10 +168,11 @@ class Masking:
         """
         state = _read(self._path(token, header.round))
         site = _Site(token.site, plan, token.attempt, header.round, state, self._certificate())
-        ranges = pb.MaskingStep.FromString(state.steps[Step.MASK]).exponents
+        step = pb.MaskingStep.FromString(state.steps[Step.MASK])
+        ranges = step.exponents
         numbers = secagg.FixedPoint(plan, model.encoded("fp32"), ranges)
         cases = min(header.samples, secagg.weight_cap(plan))
-        return MaskedUpdate(update, numbers, cases, site.masks(header.model_digest, ranges))
+        return MaskedUpdate(update, numbers, cases, site.masks(header.model_digest, ranges), frozenset(step.aliases))
 
     def peers(self, token: JobToken, round_number: int) -> dict[str, JsonValue]:
         """Return the sites that the round's masks were agreed with, and the SHA-256 of their certificates."""

@@ -16,7 +16,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from tests.unit.node.factories import DAY, FEDERATION, SITE, make_plan
 
+from fedward_node.gateway.updates.filters import filter_update
 from fedward_node.gateway.updates.masking import Masking
+from fedward_protocol.encodings.packed import PackedFile, write_packed
 from fedward_protocol.pki import Authority, Certificate, Identity
 from fedward_protocol.plan import FedAvg, Rounds, Training
 from fedward_protocol.reasons import Reason, RefusedError
@@ -72,6 +74,7 @@ class Round:
         self.plan, self.folder, self.authority, self.posts, self.ranges = PLAN, folder, authority, {}, {}
         self.attempt = self.round = 1
         self.weights = {}
+        self.aliases = {}
         self.sites = {site: Masking(folder / site, self.certify(site, self.authority)) for site in SITES}
         self.model = folder / "model.safetensors"
         write_model(self.model)
@@ -86,6 +89,7 @@ class Round:
     async def ask(self, site, step, posts=()):
         ranges = self.ranges.get(site, exponents(TensorFile(self.model), self.plan)) if step == Step.MASK else ()
         message = pb.MaskingStep(round=self.round, step=step, posts=dict(posts), exponents=ranges)
+        message.aliases.extend(self.aliases.get(site, ()))
         return (await self.sites[site].answer(self.token(site), self.plan, message)).data
 
     async def ask_all(self, step, sites, posts=()):
@@ -203,6 +207,29 @@ async def test_a_masked_update_looks_random(opened):
     _, path, samples = opened.submit(SITE)
     assert samples != SAMPLES[SITE]
     assert is_random(TensorFile(path).read("w"))
+
+
+async def test_a_hub_that_lets_all_other_sites_omit_a_tensor_cannot_read_it(opened):
+    opened.aliases = {site: ["w"] for site in SITES if site != SITE}
+    await opened.agree()
+    submitted = {site: opened.submit(site) for site in SITES}
+    raw = opened.folder / "raw"
+    for site, (update, path, _) in submitted.items():
+        write_tensors(path, update)
+        layout = TensorFile(path).layout
+        with raw.open("wb") as file:
+            write_packed(file, TensorFile(path), layout, "fp32")
+        header = pb.UpdateHeader(job=JOB, round=1, samples=SAMPLES[site], model_digest=MODEL)
+        mask = partial(opened.sites[site].mask, opened.token(site), PLAN, header)
+        release = filter_update(raw, layout, (), "fp32", path, bytes(32), mask)
+        assert (release.nbytes < 1000) == (site != SITE)
+    await opened.unmask(submitted)
+
+    revealed = {SITES.index(site): pb.Shares.FromString(post) for site, post in opened.posts[Step.UNMASK].items()}
+    seed = combine({place: post.shares[SITE] for place, post in revealed.items()})
+    own = Mask(derive(seed, round_context(PLAN, 1, 1)), is_negative=True)
+    words = PackedFile(submitted[SITE][1], layout).read("w", 0, 200_003).view(np.uint32)
+    assert is_random(apply_masks([own], words, 1 + 6))
 
 
 async def test_an_update_that_comes_after_the_sum_is_unmasked_stays_masked(opened):
