@@ -24,6 +24,11 @@ def memory_limit() -> int:
     return min([_physical_memory(), *(limit for limit, _ in _limits())])
 
 
+def has_memory_limit() -> bool:
+    """Return whether this process is limited to less memory than its machine has."""
+    return memory_limit() < _physical_memory()
+
+
 def memory_within_limit() -> int:
     """Return the bytes that this process could still take if the machine had no other work."""
     return min([_physical_memory(), *(limit - used for limit, used in _limits())])

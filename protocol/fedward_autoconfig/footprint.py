@@ -17,6 +17,8 @@ MOST_VOXELS_AT_ONCE = 2**20
 """A scan with more voxels than this is preprocessed block by block, to limit memory."""
 CACHE_SHARE = 0.5
 """The share of a trainer's volume that preprocessed scans may take. The rest is for models and checkpoints."""
+PREPARATION_SHARE = 0.6
+"""The share of a pod's free memory for scans that are preprocessed before training. The cache may take a quarter."""
 
 _FILE_SYSTEM = 1.1
 """A volume must be this much larger than its files."""

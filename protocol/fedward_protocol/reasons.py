@@ -65,6 +65,7 @@ class Reason(StrEnum):
     GPU_UNUSABLE = "GpuUnusable"
     GPU_OUT_OF_MEMORY = "GpuOutOfMemory"
     MEMORY_LIMIT_TOO_LOW = "MemoryLimitTooLow"
+    CACHE_TOO_SMALL = "CacheTooSmall"
     LOCAL_LAYERS_LOST = "LocalLayersLost"
     TRAINING_FAILED = "TrainingFailed"
     # outcomes of a job
@@ -135,6 +136,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.GPU_UNUSABLE: "the trainer cannot compute on the GPU that it was allocated",
     Reason.GPU_OUT_OF_MEMORY: "the job needs more memory than the site's GPU has",
     Reason.MEMORY_LIMIT_TOO_LOW: "the site's scans need more main memory than its trainer has",
+    Reason.CACHE_TOO_SMALL: "the site's training scans need more disk space than its trainer has",
     Reason.LOCAL_LAYERS_LOST: "the site's own values of the tensors in model.local are lost",
     Reason.TRAINING_FAILED: "local training failed",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",

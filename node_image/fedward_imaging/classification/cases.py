@@ -20,7 +20,7 @@ from fedward_imaging.datasets.cases import Checked, Folder, T
 from fedward_imaging.datasets.classified_cases import Example, examples_of_job
 from fedward_imaging.datasets.job_cases import Split
 from fedward_imaging.datasets.names import wanted_channels
-from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.checks import check_each
 from fedward_imaging.datasets.voxels.scans import Scan
@@ -52,7 +52,7 @@ def load_features(
         return check_each(folder, lambda at: store.check(folder, folder.cases[at], channels, keep), needs, threads)
 
     with thread_with_all_cores() as backbone, one_torch_thread():
-        split = _load(job, plan, check)
+        split = _load(job, plan, lambda dataset: dataset.check(check))
     store.drop_unused()
     return split
 
@@ -71,7 +71,7 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[P
         return lambda: torch.from_numpy(reader.read()["pictures"])
 
     prepared = PreparedCases(plan, job.state, classification_footprint, prepare, wrap, len(job.folders))
-    split = _load(job, plan, partial(prepared.check, threads=threads))
+    split = _load(job, plan, partial(prepared.load, threads=threads))
     prepared.warn_of_uncached()
     return split
 
@@ -81,13 +81,13 @@ def classes_in(examples: Sequence[Example[Any]]) -> Classes:
     return np.array([[UNKNOWN if each is None else each for each in example.classes] for example in examples], np.int64)
 
 
-def _load(job: fedward.Job, plan: Plan, check: Callable[[Folder], list[Checked[T]]]) -> Split[Example[T]]:
+def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDataset[T]]) -> Split[Example[T]]:
     """Load and split the cases of each dataset folder separately, and join the results.
 
     Only a baseline, which trains on the pooled data of all sites, has several folders. Its case names get a prefix.
     """
     selection = Selection.for_job(plan, is_external=plan.is_external(job.site), min_cases=job.min_cases)
-    splits = [examples_of_job(open_dataset(root, selection).check(check)) for root in job.folders]
+    splits = [examples_of_job(check(open_dataset(root, selection))) for root in job.folders]
     if len(splits) == 1:
         return splits[0]
     return Split(

@@ -122,6 +122,12 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
     )
 
 
+def preview_splits(checked: CheckedDataset[T]) -> dict[str, str]:
+    """Return the split that `cases_of_job` would give each case, by the case's name. No cohort is reported."""
+    splits = checked.dataset.enrolment.preview(_candidates(checked))
+    return {each.case.name: split for each, split in zip(checked.cases, splits, strict=True) if split in SPLITS}
+
+
 def used_after(checked: CheckedDataset[T], earlier: EarlierCases) -> list[PlacedCase[T]]:
     """Return the cases that a new job would use if it continued the `earlier` ones, each with its split in that job."""
     splits = checked.dataset.enrolment.predict(_candidates(checked), earlier)

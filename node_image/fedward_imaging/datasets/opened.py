@@ -252,6 +252,11 @@ class Dataset:
             checked = [each if is_wanted else Checked(each.case, problem=_NOT_READ) for each, is_wanted in pairs]
         return self._placed(checked)
 
+    def assume_usable(self) -> CheckedDataset[None]:
+        """Split the patients without reading a scan. Damaged files and near-duplicates can still move some of them."""
+        pairs = zip(self.folder.cases, self._wanted(), strict=True)
+        return self._placed([Checked(case, problem=None if is_wanted else _NOT_READ) for case, is_wanted in pairs])
+
     def check_channels(self) -> None:
         """Raise RefusedError (MODALITY_MISSING) if the dataset lacks a channel that is read."""
         check_offered(self.folder, self.channels)
@@ -276,7 +281,7 @@ class Dataset:
         """Give each checked case its final patient and split."""
         data = self.selection.data
         patients = case_patients(self.folder, data, checked)
-        if self.selection.searches_near_copies:
+        if self.selection.searches_near_copies and any(each.signature for each in checked):
             near_copies = NearCopies.among(checked, patients, self._root)
         else:
             near_copies = NearCopies([each.case for each in checked], [b""] * len(checked), [], self._root)

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from fedward_autoconfig.footprint import is_tiled, segmentation_footprint, target_spacing
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Folder
 from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.regions import check_labels, region_codes, region_names, undrawn_regions, used_labels
@@ -72,13 +72,9 @@ def load_cases(
     prepared = PreparedCases(
         plan, cache_folder, segmentation_footprint, partial(_prepare, plan), partial(_wrap, plan), len(folders)
     )
-
-    def check(folder: Folder) -> list[Checked[_Case]]:
-        check_labels(folder, plan.data)
-        return prepared.check(folder, threads)
-
+    check = partial(check_labels, data=plan.data)
     selection = Selection.for_job(plan, is_external=is_external, min_cases=min_cases)
-    splits = [cases_of_job(open_dataset(root, selection).check(check)) for root in folders]
+    splits = [cases_of_job(prepared.load(open_dataset(root, selection), threads, check)) for root in folders]
     prepared.warn_of_uncached()
     used = [item for split in splits for item in split.training + split.validation]
     if overlap := next((item.overlap for item in used if item.overlap), None):

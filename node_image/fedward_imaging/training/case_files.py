@@ -26,7 +26,9 @@ Places: TypeAlias = Mapping[str, tuple[tuple[int, ...], str, int]]
 """The shape, type and offset of each array."""
 
 FOLDER = "FEDWARD_CACHE_FOLDER"
-"""Environment variable with the folder for these files. A site's operator sets it for a trainer with a state volume."""
+"""Environment variable with the folder for these files. A site's operator sets it for every trainer."""
+OVERFLOW_FOLDER = "FEDWARD_CACHE_OVERFLOW_FOLDER"
+"""Environment variable with a folder on a second disk, for the cases that exceed the state volume."""
 _ALIGNMENT = 64
 _NUMBER = struct.Struct("<I")
 _CHUNK_BYTES = 2**22
@@ -40,9 +42,15 @@ def lasting_folder() -> Path | None:
     return Path(folder) if folder else None
 
 
+def overflow_folder() -> Path | None:
+    """Return the folder for prepared cases on a second disk; None if none is configured."""
+    folder = os.environ.get(OVERFLOW_FOLDER)
+    return Path(folder, "fedward-cases") if folder else None
+
+
 def delete_lasting_cases() -> None:
-    """Delete the folder of prepared cases on the state volume, if there is one."""
-    if folder := lasting_folder():
+    """Delete the folders in which prepared cases have files of their own."""
+    for folder in filter(None, (lasting_folder(), overflow_folder())):
         shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -7,30 +7,38 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Generic, cast
 
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import SPLITS, TRAINING, Case, Checked, Folder, T
+from fedward_imaging.datasets.job_cases import preview_splits
 from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset
 from fedward_imaging.datasets.record.encoding import decode, encode
 from fedward_imaging.datasets.record.versions import digest_of
 from fedward_imaging.datasets.voxels.checks import check_case, check_each
 from fedward_imaging.datasets.voxels.recorded_checks import Facts, key_of_case
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
 from fedward_imaging.memory import memory_limit, memory_within_limit
-from fedward_imaging.training.cache import Arrays, Cache, is_cached
+from fedward_imaging.training.cache import Arrays, Cache, nbytes_of
 from fedward_imaging.training.threads import one_torch_thread
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
+_MOVING_SHARE = 0.1
+"""The share of the held-out cases for which room is spared, because reading the scans may move them to training."""
+_MEASURED_CASES = 5
+_LONGEST_DELAY_S = 1.0
+"""The most seconds that uncached scans may add to an average crop. A GPU trains on one in about a tenth of that."""
+
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, eq=False)
 class CaseReader:
     """A function, `read`, that returns the arrays of one preprocessed case, and the memory that it needs.
 
@@ -42,6 +50,34 @@ class CaseReader:
     nbytes: int = 0
 
 
+@dataclass(slots=True)
+class _Entry(Generic[T]):
+    """A case on its way into the cache.
+
+    Attributes:
+        split: The split that the case is expected to get; empty if it gets none.
+        key: The case's key in the cache; None if `training.cacheRate` leaves it out.
+        spared_cases: The number of cases for which it must leave room in the cache.
+        nbytes: The size of its arrays, once it has been prepared.
+        uncached: Its reader and its facts, if the cache had no room for it.
+    """
+
+    folder: Folder
+    case: Case
+    split: str
+    footprint: Footprint
+    key: str | None = None
+    spared_cases: int = 0
+    checked: Checked[T] | None = None
+    nbytes: int = 0
+    uncached: tuple[CaseReader, dict[str, str]] | None = None
+
+    @property
+    def priority(self) -> int:
+        """The case's rank, which is lowest for the split that is read most often."""
+        return (*SPLITS, "").index(self.split)
+
+
 def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, Plan], Footprint]) -> list[int]:
     """Return the memory that preparing each case takes, from the headers of its files.
 
@@ -50,6 +86,11 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
     """
     channels = wanted_channels(plan.data)
     footprints = [footprint(size_of(case, channels), plan) for case in folder.cases]
+    _check_memory(folder, channels, footprints)
+    return [each.preparing for each in footprints]
+
+
+def _check_memory(folder: Folder, channels: Sequence[str], footprints: Sequence[Footprint]) -> None:
     room = memory_within_limit()
     too_large = [(case, each.memory) for case, each in zip(folder.cases, footprints, strict=True) if each.memory > room]
     if not all(_is_unusable(folder, case, channels, room) for case, _ in too_large):
@@ -63,7 +104,6 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
             "site's log names, or correct their spacing"
         )
         raise RefusedError(Reason.MEMORY_LIMIT_TOO_LOW, detail)
-    return [each.preparing for each in footprints]
 
 
 def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int) -> bool:
@@ -107,55 +147,168 @@ class PreparedCases(Generic[T]):
         self._prepare = prepare
         self._wrap = wrap
         self._folders_left = folders
-        self._keys: set[str] = set()
-        self._uncached: list[Case] = []
+        self._entries: list[_Entry[T]] = []
 
     def warn_of_uncached(self) -> None:
         """Log the number of cases for which the cache had no room, if there are any."""
-        if count := len(self._uncached):
-            _log.warning("the cache has no room for %d cases, which slows training; %s", count, self._cache.remedy())
+        splits = [each.split for each in self._entries if each.uncached]
+        if splits:
+            slowed = "training" if TRAINING in splits else "scoring"
+            text = "the cache has no room for %d cases, which slows %s; %s"
+            _log.warning(text, len(splits), slowed, self._cache.remedy())
+
+    def load(
+        self, dataset: Dataset, threads: int, check_folder: Callable[[Folder], None] | None = None
+    ) -> CheckedDataset[T]:
+        """Check, prepare and split a dataset's cases. The cache takes the training cases first.
+
+        `check_folder` can refuse the cases before any is read.
+
+        Raises:
+            RefusedError: MEMORY_LIMIT_TOO_LOW or CACHE_TOO_SMALL; or as `Dataset.check`.
+        """
+        entries: list[_Entry[T]] = []
+
+        def read(folder: Folder) -> list[Checked[T]]:
+            if check_folder:
+                check_folder(folder)
+            entries.extend(self._enter(folder, preview_splits(dataset.assume_usable())))
+            # A job that has begun goes on, however slowly.
+            if self._keeps_files and self._plan.rounds.count and not dataset.enrolment.has_begun():
+                self._check_room(entries)
+            return self._check_all(folder, entries, threads)
+
+        with one_torch_thread():
+            checked = dataset.check(read)
+            self._erase_excluded(entries, checked)
+            self._cache_moved(entries, checked)
+        return checked
 
     def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
-        """Check the cases of a dataset, prepare them for training, and return the result for each.
-
-        Once the last of the expected datasets is reached, cached cases that none of them uses are deleted.
+        """Check and prepare the cases of a folder without regard to their split, and return the result for each.
 
         Raises:
             RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is prepared.
         """
-        rate = self._plan.training.cache_rate
-        chosen = [position for position in range(len(folder.cases)) if is_cached(position, rate)]
-        keys = dict(zip(chosen, self._keys_of(folder, [folder.cases[each] for each in chosen]), strict=True))
-        self._keys.update(keys.values())
-        self._folders_left -= 1
-        if self._folders_left <= 0:
-            self._cache.keep_only(self._keys)
-        needs = preparing_bytes(folder, self._plan, self._footprint)
-
-        def check_one(position: int) -> Checked[T]:
-            return self._check_case(folder, folder.cases[position], keys.get(position), needs[position])
-
+        entries = self._enter(folder, {case.name: TRAINING for case in folder.cases})
         with one_torch_thread():
-            return check_each(folder, check_one, needs, threads)
+            return self._check_all(folder, entries, threads)
 
-    def _check_case(self, folder: Folder, case: Case, key: str | None, nbytes: int) -> Checked[T]:
-        """Check and prepare a case, or take it from the cache. With a `key` of None, it is not cached."""
-        if key and (found := self._cache.find(key)):
+    @property
+    def _keeps_files(self) -> bool:
+        # A researcher's own code may load several times or in several processes, which would delete each other's files.
+        return self._cache.is_lasting and self._plan.model.is_built_in
+
+    def _enter(self, folder: Folder, splits: Mapping[str, str]) -> list[_Entry[T]]:
+        """Choose the cases to cache from their headers and expected splits, and delete all other cached cases."""
+        entries: list[_Entry[T]] = []
+        for case in folder.cases:
+            footprint = self._footprint(size_of(case, self._channels), self._plan)
+            entries.append(_Entry(folder, case, splits.get(case.name, ""), footprint))
+        count = int(self._plan.training.cache_rate * len(entries))
+        chosen = sorted(entries, key=lambda each: each.priority)[:count]
+        for entry, key in zip(chosen, self._keys_of(folder, [each.case for each in chosen]), strict=True):
+            entry.key = key
+        held_out = [each for each in chosen if each.split != TRAINING]
+        for entry in held_out:
+            entry.spared_cases = math.ceil(_MOVING_SHARE * len(held_out))
+        self._entries += entries
+        self._folders_left -= 1
+        self._delete_unused()
+        _check_memory(folder, self._channels, [each.footprint for each in entries])
+        return entries
+
+    def _delete_unused(self) -> None:
+        if self._folders_left <= 0:
+            self._cache.keep_only({each.key for each in self._entries if each.key})
+
+    def _check_room(self, entries: Sequence[_Entry[T]]) -> None:
+        """Refuse to begin if the training cases exceed the cache by so much that every site would wait for this one."""
+        chosen = [each for each in entries if each.key is not None]
+        training = [each for each in chosen if each.split == TRAINING]
+        footprints = [each.footprint for each in training]
+        need: float = sum(each.disk for each in footprints)
+        room = self._cache.capacity()
+        if _delay_s(footprints, need, room) <= _LONGEST_DELAY_S:
+            return
+        # Headers give only an upper bound, because air and empty borders take no room.
+        sample = training[:: math.ceil(len(training) / _MEASURED_CASES)]
+        for entry in sample:
+            self._check_once(entry)
+        share = sum(each.nbytes for each in sample) / max(1, sum(each.footprint.disk for each in sample))
+        need *= share
+        if _delay_s(footprints, need, room) <= _LONGEST_DELAY_S:
+            return
+        cause = (
+            f"the preprocessed training scans need about {need / 2**30:.1f} GiB, and the cache holds "
+            f"{room / 2**30:.1f} GiB, so training would be many times slower"
+        )
+        remedy = self._cache.remedy(share * sum(each.footprint.disk for each in chosen))
+        raise RefusedError(Reason.CACHE_TOO_SMALL, cause, remedy)
+
+    def _check_all(self, folder: Folder, entries: Sequence[_Entry[T]], threads: int) -> list[Checked[T]]:
+        needs = [each.footprint.preparing for each in entries]
+        order = sorted(range(len(entries)), key=lambda position: entries[position].priority)
+        # A researcher's own code may run in several processes, which share the pod's memory.
+        memory = self._cache.preparation_budget() if self._plan.model.is_built_in else None
+        return check_each(folder, lambda position: self._check_once(entries[position]), needs, threads, order, memory)
+
+    def _check_once(self, entry: _Entry[T]) -> Checked[T]:
+        if entry.checked is None:
+            entry.checked = self._check_case(entry)
+        return entry.checked
+
+    def _check_case(self, entry: _Entry[T]) -> Checked[T]:
+        """Check and prepare a case, or take it from the cache."""
+        folder, case = entry.folder, entry.case
+        if entry.key and (found := self._cache.find(entry.key)):
             stored, facts = found
+            arrays = stored()
+            entry.nbytes = nbytes_of(arrays)
             recalled: Facts = decode(Facts, facts["checked"])
-            return recalled.as_checked(case, self._wrap(CaseReader(stored), stored()))
+            return recalled.as_checked(case, self._wrap(CaseReader(stored), arrays))
         home = folder.home_of(case)
         checked: Checked[Any] = check_case(folder, case, self._channels, lambda _, scan: self._prepare(home, scan))
         if checked.kept is None:
             return checked
-        reader = CaseReader(partial(self._prepare_again, folder, case), nbytes)
-        if key is not None:
+        entry.nbytes = nbytes_of(checked.kept)
+        reader = CaseReader(partial(self._prepare_again, folder, case), entry.footprint.preparing)
+        if entry.key is not None:
             facts = {"checked": encode(Facts, Facts.of(folder, checked)).decode()}
-            if read := self._cache.keep(checked.kept, key, facts):
+            if read := self._cache.keep(checked.kept, entry.key, facts, entry.spared_cases):
                 reader = CaseReader(read)
             else:
-                self._uncached.append(case)
+                entry.uncached = (reader, facts)
         return cast("Checked[T]", replace(checked, kept=self._wrap(reader, checked.kept)))
+
+    def _erase_excluded(self, entries: Sequence[_Entry[T]], checked: CheckedDataset[T]) -> None:
+        """Delete the files of cases that reading has shown to be copies, such as of a patient who has opted out."""
+        allowed = {each.case.name for each in checked.read}
+        for entry in entries:
+            if entry.case.name not in allowed:
+                entry.key = None
+                entry.uncached = None
+        self._delete_unused()
+
+    def _cache_moved(self, entries: Sequence[_Entry[T]], checked: CheckedDataset[T]) -> None:
+        """Give the spared room to the cases that were expected to be held out, and train after all."""
+        if not any(each.uncached for each in entries):
+            return
+        splits = preview_splits(checked)
+        has_room = True
+        for entry in entries:
+            expected = entry.split
+            entry.split = splits.get(entry.case.name, "")
+            has_moved = entry.split == TRAINING and expected != TRAINING
+            if not (has_moved and has_room and entry.uncached):
+                continue
+            reader, facts = entry.uncached
+            if read := self._cache.keep(reader.read(), entry.key or "", facts):
+                reader.read = read
+                reader.nbytes = 0
+                entry.uncached = None
+            else:
+                has_room = False
 
     def _prepare_again(self, folder: Folder, case: Case) -> Arrays:
         with one_torch_thread():  # sums depend on the number of threads
@@ -166,9 +319,16 @@ class PreparedCases(Generic[T]):
 
         The keys are empty if the cache does not survive a restart, or if the job runs the researcher's own code.
         """
-        # A researcher's own code may load several times or in several processes, which would delete each other's files.
-        if not (self._cache.is_lasting and self._plan.model.is_built_in):
+        if not self._keeps_files:
             return [""] * len(cases)
         job = self._plan.digest()
         keys = ((case.name, key_of_case(folder, case, self._channels)) for case in cases)
         return [digest_of(job, name, key).hex() if key else "" for name, key in keys]
+
+
+def _delay_s(training: Sequence[Footprint], need: float, room: int) -> float:
+    """Return the seconds that an average crop takes to preprocess, if only `room` of `need` bytes are cached."""
+    if need <= room:
+        return 0.0
+    uncached_share = 1 - room / need
+    return uncached_share * sum(each.cpu_s for each in training) / len(training)

@@ -331,8 +331,8 @@ def _environment(admitted: Admitted, policy: SitePolicySpec, claim: StateVolume 
     if size := claim.size if claim else admitted.resources.get("ephemeral-storage"):
         # The free space that a pod sees may be the node's. The other half is for models and checkpoints.
         yield {"name": "FEDWARD_CACHE_BYTES", "value": str(int(parse_quantity(size) / 2))}
-    if claim:
-        yield {"name": "FEDWARD_CACHE_FOLDER", "value": "/state/cases"}
+    # Even an emptyDir outlasts the training program, which starts again after a crash or an opt-out.
+    yield {"name": "FEDWARD_CACHE_FOLDER", "value": "/state/cases"}
     # The default claim holds only a few CTs. A hospital that names a volume may want no scan anywhere else.
     if claim and policy.state_volume is None:
         yield {"name": "FEDWARD_CACHE_OVERFLOW_FOLDER", "value": TMP}

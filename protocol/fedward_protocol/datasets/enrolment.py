@@ -209,6 +209,14 @@ class Enrolment:
         self._report(found)
         return parts
 
+    def preview(self, candidates: Sequence[Candidate]) -> list[Part]:
+        """Return the splits that `place` would give in this job. Nothing is reported."""
+        cohort = self._fixed()
+        members = cohort.members
+        if not members:
+            members = tuple(self._new_members(self._in_study(candidates, cohort.study), cohort.earlier, _log.debug))
+        return self._parts(candidates, self._match(members, candidates), members)
+
     def predict(self, candidates: Sequence[Candidate], earlier: EarlierCases) -> list[Part]:
         """Return the splits that `place` would give in a new job that continues others. Nothing is reported."""
         trial = Enrolment(self._root, has_test=self._has_test, is_external=self._is_external, matches=self.matches)

@@ -51,7 +51,12 @@ def bytes_to_check(case: Case, channels: Sequence[str], threads: int) -> int:
 
 
 def check_each(
-    folder: Folder, check_one: Callable[[int], Checked[T]], needs: Sequence[int], threads: int
+    folder: Folder,
+    check_one: Callable[[int], Checked[T]],
+    needs: Sequence[int],
+    threads: int,
+    order: Sequence[int] | None = None,
+    memory: int | None = None,
 ) -> list[Checked[T]]:
     """Check each case by itself, and then all together.
 
@@ -60,9 +65,12 @@ def check_each(
         check_one: checks the case at a position, as `check_case` does.
         needs: the bytes of memory that checking each case takes.
         threads: most cases at a time, as far as the memory budget allows.
+        order: all positions, in the order in which to begin them. The result keeps the folder's order.
+        memory: the bytes that replace the usual memory budget.
     """
     preparation = Preparation(len(folder.cases))
-    budget = Budget(memory_budget())
+    budget = Budget(memory_budget() if memory is None else memory)
+    order = order or range(len(folder.cases))
 
     def check_within_budget(position: int) -> Checked[T]:
         with budget.taking(needs[position]):
@@ -72,7 +80,8 @@ def check_each(
         return checked
 
     with phase("reading the cases", len(folder.cases)) as advance, ThreadPoolExecutor(threads) as readers:
-        found = list(readers.map(check_within_budget, range(len(folder.cases))))
+        by_position = dict(zip(order, readers.map(check_within_budget, order), strict=True))
+    found = [by_position[position] for position in range(len(folder.cases))]
     if folder.origins:
         # A pool has some of a site's cases, which were compared with all the others when it was written.
         return [_with_known_values(each, _known_values(folder.home_of(each.case))) for each in found]

@@ -21,7 +21,7 @@ def job(tmp_path):
         Image.fromarray(values).save(root / f"case{number}.png")
         lines.append(f"case{number}.png,{DIAGNOSIS['classes'][number % 2]}")
     (root / "labels.csv").write_text("\n".join(lines))
-    return SimpleNamespace(folders=[root], state=tmp_path, site="north")
+    return SimpleNamespace(folders=[root], state=tmp_path, site="north", min_cases=0)
 
 
 WINDOW = [{"method": "window", "lower": 0, "upper": 255}]

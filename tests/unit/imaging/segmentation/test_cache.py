@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from fedward_imaging.training.cache import LIMIT, Cache
+from fedward_imaging.training.case_files import delete_lasting_cases
 
 
 @pytest.mark.parametrize("limit", ["", "0", "6000"])
@@ -40,7 +41,7 @@ def test_the_limit_may_have_a_unit(tmp_path, monkeypatch):
     assert [path.stem for path in tmp_path.iterdir()] == ["small"]
 
 
-def test_what_exceeds_the_state_volume_goes_to_the_second_disk_without_a_name_and_up_to_its_limit(
+def test_what_exceeds_the_state_volume_goes_to_the_second_disk_up_to_its_limit_and_is_found_and_deleted_there(
     tmp_path, monkeypatch
 ):
     monkeypatch.setenv(LIMIT, "10k")
@@ -52,7 +53,11 @@ def test_what_exceeds_the_state_volume_goes_to_the_second_disk_without_a_name_an
     read = [cache.keep({"image": image}, f"case{number}")()["image"] for number, image in enumerate(images)]
     np.testing.assert_equal(read, images)
     assert [np.shares_memory(each, images) for each in read] == [False, False, True]
-    assert sorted(path.stem for path in tmp_path.rglob("*")) == ["case0", "claim"]
+    assert [Cache().find(f"case{number}") is not None for number in range(3)] == [True, True, False]
+    Cache().keep_only({"case0"})
+    assert [path.stem for path in tmp_path.rglob("*.case")] == ["case0"]
+    delete_lasting_cases()
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_a_pod_names_the_volume_that_would_hold_all_cases(tmp_path, monkeypatch):

@@ -1,5 +1,6 @@
-"""Prepared cases on a state volume."""
+"""Prepared cases in a trainer's pod."""
 
+import nibabel
 import numpy as np
 import pytest
 from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_dataset
@@ -61,6 +62,15 @@ def test_the_prepared_copy_of_a_patient_who_opts_out_is_deleted(data, volume):
     stored = b"".join(path.read_bytes() for path in volume.iterdir())
     assert all(image in stored for image in kept)
     assert (first in stored) == (first in kept)
+
+
+def test_a_withdrawn_scan_under_another_name_and_in_other_bytes_leaves_no_prepared_copy(data, volume):
+    scan = nibabel.load(data / "imagesTr/case0_0000.nii.gz")
+    scan.header["descrip"] = b"exported a second time, by another program"
+    nibabel.save(scan, data / "imagesTr/case3_0000.nii.gz")
+    load(data)
+    (data / "opt-out.txt").write_text("case0\n")
+    assert len(load(data)) == len(files(volume)) == 2
 
 
 def test_a_changed_file_or_plan_is_prepared_again(data, volume):

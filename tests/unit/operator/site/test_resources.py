@@ -164,7 +164,7 @@ def test_names_of_inspections_are_valid(name):
 
 ALL_DAY = {"windows": [{"start": "00:00", "end": "00:00"}]}
 LASTING = {"FEDWARD_CACHE_FOLDER": "/state/cases"}
-DEFAULT_CLAIM = LASTING | {"FEDWARD_CACHE_BYTES": "2684354560", "FEDWARD_CACHE_OVERFLOW_FOLDER": "/tmp"}
+DEFAULT_CLAIM = {"FEDWARD_CACHE_BYTES": "2684354560", "FEDWARD_CACHE_OVERFLOW_FOLDER": "/tmp"}
 LOCAL_HEAD = site_job(plan_for(model=Model(network=Network(), local=("head.*",))))
 TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
 
@@ -178,7 +178,7 @@ TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
             JOB,
             {"stateVolume": {"size": "2G"}},
             "persistentVolumeClaim",
-            LASTING | {"FEDWARD_CACHE_BYTES": "1000000000"},
+            {"FEDWARD_CACHE_BYTES": "1000000000"},
         ),
         (JOB, {"schedule": ALL_DAY}, "persistentVolumeClaim", DEFAULT_CLAIM),
         (
@@ -199,7 +199,7 @@ def test_state_cache_and_gpus_of_a_trainer_follow_job_and_policy(job, rules, vol
     assert volume in next(each for each in pod["volumes"] if each["name"] == "state")
     assert {
         each["name"]: each["value"] for each in pod["containers"][0]["env"] if "FEDWARD" in each["name"]
-    } == variables | {"FEDWARD_FRESH_PODS": "3"}
+    } == variables | LASTING | {"FEDWARD_FRESH_PODS": "3"}
 
 
 def test_local_tensors_need_a_state_volume():
