@@ -329,6 +329,20 @@ async def test_an_empty_dataset_is_reported_and_ends_the_agent(site, hub, start,
     assert (await hub.receive("failure")).reason == "DatasetEmpty"
 
 
+@pytest.mark.parametrize("has_begun", [False, True])
+async def test_a_site_that_needs_a_new_approval_does_not_leave_the_job(site, hub, start, train, program, has_begun):
+    agent = start(site)
+    if has_begun:
+        await hub.attached.wait()
+        hub.send(train())
+    program.refusal = RefusedError(Reason.HELD_OUT_CHANGED)
+    assert await refusal_of(agent) is Reason.HELD_OUT_CHANGED
+
+    program.refusal = RefusedError(Reason.DATASET_EMPTY)
+    await refusal_of(start(site))
+    assert (await hub.receive("failure")).reason == "DatasetEmpty"  # the first failure that the hub receives
+
+
 async def test_a_failure_is_reported_again_if_the_connection_to_the_hub_breaks(site, hub, start, program):
     program.refusal = RefusedError(Reason.DATASET_EMPTY, "no case in /data")
     hub.failures_lost = 1
