@@ -17,7 +17,7 @@ from fedward.given_cases import GivenCase, groups_of, recognise, with_all_names
 from fedward.job_file import Job
 from fedward.withdrawals import check_enforced, match_withdrawals
 from fedward_protocol.datasets.cohort import Part
-from fedward_protocol.datasets.enrolment import Enrolment
+from fedward_protocol.datasets.enrolment import Candidate, Enrolment
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.datasets.pools import is_pool
@@ -134,21 +134,8 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     check_enforced(given, declarations, enrolment.lines_without_patient(withdrawals))
     _warn_of_unknown(given, declarations)
     parts = _new_parts(given, withdrawals.excluded, job, proposed)
-    # A cohort that holds only patients cannot leave out one of their cases, but decides on a patient as a whole.
-    wanted = {each.named for each, part in zip(given, parts, strict=True) if part != "unused"}
-    are_fixed = [is_earlier or bool(members and (each.named.files or each.named not in wanted)) for each in given]
-    triples = zip(given, parts, are_fixed, strict=True)
-    allowed = [not _is_excluded(each) if is_fixed else part != "unused" for each, part, is_fixed in triples]
-    # Several cases may be one candidate: slices of one file, or all cases of a patient if they name no files.
-    candidates = {each.named: replace(each.named, is_usable=False) for each in given}
-    listed = {each.named.patient for each in given if each.declared and each.declared.part == "test"}
-    for each, part, is_allowed in zip(given, parts, allowed, strict=True):
-        if is_allowed:
-            is_listed = each.named.patient in listed
-            is_held_out = each.declared is not None and each.declared.part not in (None, "training")
-            candidates[each.named] = replace(
-                each.named, part=part, is_listed_for_test=is_listed, is_held_out=is_held_out
-            )
+    allowed = _are_allowed(given, parts, has_cohort=members > 0, has_program_names=is_earlier)
+    candidates = _candidates(given, parts, allowed)
     searchable = list(with_all_names(candidates.values(), given, declarations))
     placed = dict(zip(candidates, enrolment.place(searchable, withdrawals), strict=True))
     if set(placed.values()) == {"unused"}:
@@ -159,6 +146,47 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
         raise RefusedError(Reason.DATASET_EMPTY, detail)
     parts = [placed[each.named] if is_allowed else "unused" for each, is_allowed in zip(given, allowed, strict=True)]
     return Placement(parts, [each.named.patient for each in given])
+
+
+def _are_allowed(
+    cases: Sequence[GivenCase], parts: Sequence[Part], *, has_cohort: bool, has_program_names: bool
+) -> list[bool]:
+    """Return for each case whether the cohort may use it. `parts` are the splits that a new job would give."""
+    wanted = {case.named for case, part in zip(cases, parts, strict=True) if part != "unused"}
+
+    def is_allowed(case: GivenCase, part: Part) -> bool:
+        if _is_excluded(case):
+            return False
+        if part != "unused":
+            return True
+        if has_program_names:
+            # A cohort of a release up to 0.5 keeps its own split.
+            return True
+        if not has_cohort:
+            return False
+        if case.named.files:
+            # The cohort has fixed this case's split, whatever the dataset declares now.
+            return True
+        # A cohort that holds only patients cannot leave out one of their cases, but decides on a patient as a whole.
+        return case.named not in wanted
+
+    return list(map(is_allowed, cases, parts))
+
+
+def _candidates(
+    cases: Sequence[GivenCase], parts: Sequence[Part], allowed: Sequence[bool]
+) -> dict[Candidate, Candidate]:
+    """Return the candidates for the cohort with their splits, by the `named` of their cases."""
+    # Several cases may be one candidate: slices of one file, or all cases of a patient if they name no files.
+    candidates = {case.named: replace(case.named, is_usable=False) for case in cases}
+    listed = {case.named.patient for case in cases if case.declared and case.declared.part == "test"}
+    for case, part, is_allowed in zip(cases, parts, allowed, strict=True):
+        if not is_allowed:
+            continue
+        is_listed = case.named.patient in listed
+        is_held_out = case.declared is not None and case.declared.part not in (None, "training")
+        candidates[case.named] = replace(case.named, part=part, is_listed_for_test=is_listed, is_held_out=is_held_out)
+    return candidates
 
 
 def _place_pooled(cases: Sequence[object], patients: list[str], job: Job) -> Placement:
@@ -221,8 +249,13 @@ def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, 
     of_group = _parts_of_groups(_by_part(groups, declared), _by_part(groups, proposed), usable, job)
     parts: list[Part] = []
     for group, own, is_usable in zip(groups, declared, are_usable, strict=True):
-        is_left_out = own == "unused" or (own == "test" and of_group[group] != "test")
-        parts.append(of_group[group] if is_usable and not is_left_out else "unused")
+        if not is_usable or own == "unused":
+            parts.append("unused")
+        elif own == "test" and of_group[group] != "test":
+            # A listed test case never trains or validates, even if the job does not test it.
+            parts.append("unused")
+        else:
+            parts.append(of_group[group])
     data = Data.model_validate(job.plan["data"])
     if not data.fits_split:
         return parts

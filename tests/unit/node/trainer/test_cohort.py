@@ -223,7 +223,7 @@ async def test_a_job_scores_no_patient_that_its_first_model_was_trained_on(site,
 
     third = JobIdentity(name="third", namespace="research", uid="uid-third")
     tested = await start(is_external=True, job=third, initial_job="second")
-    assert sorted(tested["test"]) == sorted(second["validation"] + second["test"])
+    assert sorted(tested["test"]) == sorted(second["test"])
 
 
 async def test_another_key_is_refused_instead_of_moving_the_split(start, tmp_path):
