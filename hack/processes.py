@@ -14,7 +14,7 @@ from typing import Any
 import yaml
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import write_job_tokens

@@ -24,7 +24,7 @@ from fedward_autoconfig.estimate.costs import GPU, ONE_CORE
 from fedward_autoconfig.estimate.phases import Phase, estimate_site
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import sourceless_spec
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_operator.hub.duration import measured_seconds
 from fedward_server import events

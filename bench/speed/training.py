@@ -21,7 +21,7 @@ from monai.data import CacheDataset, DataLoader
 from monai.losses import DiceFocalLoss
 
 from bench import Row
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.run import run_local
 from fedward_cli.observation.progress import Progress
 from fedward_cli.terminal.view import View

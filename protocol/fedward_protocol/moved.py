@@ -193,6 +193,8 @@ The entry of a package also covers those of its modules that have no entry of th
 
 RENAMED: dict[str, str] = {
     "fedward_cli.folders.trained_model.sites_that_trained": "fedward_cli.folders.model_history.sites_that_trained",
+    "fedward_cli.jobs.job_file.changed_job": "fedward_cli.jobs.loading.changed_job",
+    "fedward_cli.jobs.job_file.load_job": "fedward_cli.jobs.loading.load_job",
     "fedward_cli.local.cohorts.scored_after_training": "fedward_cli.local.overlap_warnings.scored_after_training",
     "fedward_cli.jobs.duration.trains_only_a_linear_head": (
         "fedward_autoconfig.estimate.costs.trains_only_a_linear_head"

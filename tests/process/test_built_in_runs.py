@@ -18,7 +18,7 @@ from tests.unit.cli.trained_models import voxels
 
 from fedward_cli.data.phantom import Site, write_sites
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_closed, read_result
 from fedward_node.gateway.audit_log.audit import verify

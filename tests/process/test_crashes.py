@@ -8,7 +8,7 @@ import pytest
 from tests.process.test_training_programs import SMALL, round_of, started
 from tests.process.toy_federation import CRASH, CRASHING, JOB, PROJECT, SAVING, SITE
 
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.run import run_local
 from fedward_cli.terminal.view import View
 from fedward_node.gateway.audit_log.audit import read_records

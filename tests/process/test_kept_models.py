@@ -9,7 +9,7 @@ import pytest
 from safetensors.numpy import load_file
 from tests.process.toy_federation import documents
 
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.run import run_local
 
 pytestmark = pytest.mark.process

@@ -18,7 +18,7 @@ from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM, documents, fe
 from tests.unit.cli.local.test_supervisor import is_alive
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.processes import SHARED_FORKSERVERS
 from fedward_cli.local.run import run_local
 from fedward_cli.records import METRICS, Result, read_closed, read_result, read_rounds

@@ -6,7 +6,7 @@ import pytest
 from safetensors.numpy import load_file
 from tests.process.toy_federation import JOB, SITE
 
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.run import run_local
 from fedward_cli.terminal.view import View
 

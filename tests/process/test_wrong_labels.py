@@ -16,7 +16,7 @@ from tests.process.test_signed_study import files_naming
 from tests.unit.cli.report.test_findings import assert_same_findings
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_result
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from fedward_cli.jobs.job_file import JobFile, load_job
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.run import run_local
 from fedward_cli.records import Result
 from fedward_cli.terminal.view import View

@@ -13,7 +13,8 @@ from typing import TypeAlias
 from fedward_cli.data.options import parse_target
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import sourceless_spec
-from fedward_cli.jobs.job_file import JobFile, load_job
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.new_job import SOURCELESS_NAME, is_bundle
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.jobs.site_folders import SiteFolders, given_sites, named_sites, parse_sites, sites_in

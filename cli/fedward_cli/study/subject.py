@@ -17,7 +17,8 @@ from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, Kubectl, k
 from fedward_cli.cluster.studies import last_day_of
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.job_file import JobFile, load_job
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.jobs.traffic import traffic
 from fedward_cli.local.plan import create_first_model

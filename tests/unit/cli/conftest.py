@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from fedward_cli.jobs.job_file import JobFile, load_job
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.main import main
 
 GOOD = """\

@@ -10,7 +10,7 @@ from tests import releases
 from tests.unit.operator.site.conftest import VOLUME, policy
 from tests.unit.operator.test_api import fields, schema_of
 
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_operator.api import deprecated
 from fedward_operator.api.crds import KINDS
 from fedward_operator.api.policy import SitePolicySpec

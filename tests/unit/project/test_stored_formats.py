@@ -19,7 +19,7 @@ from tests.unit.protocol.test_job_token import KEY, NOW, job_token
 
 from fedward_cli.data.copies import changed_sources, check_copies, sources_of
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.study.checked_records import local_records
 from fedward_imaging.survey import survey
 from fedward_node.gateway.budgets.accounting import Cost

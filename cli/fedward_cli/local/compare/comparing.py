@@ -13,7 +13,8 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked_comparison
 from fedward_cli.installation import install_command
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.job_file import JobFile, changed_job
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.loading import changed_job
 from fedward_cli.jobs.new_job import is_bundle
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.jobs.site_data import survey_sites

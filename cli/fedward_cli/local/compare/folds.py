@@ -6,7 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.job_file import JobFile, changed_job
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.loading import changed_job
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.local.compare.trainings import Design, Training
 from fedward_cli.local.compare.variants import Variant

@@ -12,7 +12,7 @@ from fedward_cli.data.staging import remove_remnants
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import SIMULATED_SITES, runs_within
 from fedward_cli.jobs.automatic import sourceless_spec
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.overrides import Override, parse_override
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request

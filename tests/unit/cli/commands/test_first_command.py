@@ -18,7 +18,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.duration import announce_duration
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.devices import announcement
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.pretrained import PretrainedWeights

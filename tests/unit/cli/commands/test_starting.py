@@ -9,7 +9,7 @@ from tests.unit.imaging.classification.factories import published_backbone, writ
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.chosen_model import describe_chosen_model, is_chosen
 from fedward_cli.local.plan import create_first_model, plan_document
 

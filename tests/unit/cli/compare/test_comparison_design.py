@@ -11,7 +11,7 @@ from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.job_file import changed_job
+from fedward_cli.jobs.loading import changed_job
 from fedward_cli.local.cohorts import ensure_key, key_file
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import ALONE, Variant, choose_variants, parse_variants

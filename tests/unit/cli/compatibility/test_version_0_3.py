@@ -13,7 +13,7 @@ from tests.unit.protocol.test_job_token import KEY, NOW, job_token
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import longer_plan
 from fedward_cli.local.numbering import is_run_of

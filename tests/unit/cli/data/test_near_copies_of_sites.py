@@ -10,7 +10,7 @@ from fedward_cli.data.page import write_page
 from fedward_cli.data.split import split_dataset
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.overrides import parse_override
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.compare.trainings import Design

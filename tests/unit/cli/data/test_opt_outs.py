@@ -10,7 +10,7 @@ from tests.unit.imaging.datasets import classified_sites
 from tests.unit.operator.site import test_inspection as operator
 
 from fedward_cli.data.split import split_dataset
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.local.plan import caveats
 from fedward_cli.local.request import Request

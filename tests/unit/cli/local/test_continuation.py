@@ -10,7 +10,7 @@ from tests.unit.cli.scans import write_site
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import continue_run, longer_plan
 from fedward_cli.local.numbering import run_folder

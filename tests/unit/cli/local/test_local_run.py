@@ -14,7 +14,7 @@ from tests.properties import SHARED_FIXTURES
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.processes import Ports

@@ -8,7 +8,7 @@ from tests.unit.cli.recorded_runs import recorded_run, scan_of, tumour_plan, wri
 from fedward_cli.data.pooling import write_pool
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.local.evaluation import evaluation_request
 from fedward_cli.local.held_out_sets import is_held_out_set

@@ -14,7 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec, with_stored_choices
 from fedward_cli.jobs.findings import in_brief
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.plan import caveats, notes

@@ -10,7 +10,7 @@ from tests.unit.autoconfig.classification.test_classification import hospital, p
 from fedward.initial import load_initial
 from fedward_cli.errors import InputError
 from fedward_cli.folders.bundles import WEIGHTS, write_files
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.request import Request
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.training.description import DESCRIPTION, describe

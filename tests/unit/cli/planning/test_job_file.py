@@ -12,7 +12,7 @@ from tests.unit.imaging.classification.factories import write_pictures
 from fedward_cli import api
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.jobs.site_folders import parse_sites
 from fedward_cli.local.request import Request

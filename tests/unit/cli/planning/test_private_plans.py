@@ -12,7 +12,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.guarantees import guarantees
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import write_job_tokens
 from fedward_cli.local.numbering import clear_false_start

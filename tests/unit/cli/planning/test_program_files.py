@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from fedward_cli.folders.bundles import write_files
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.portability import TRAINER_MODULES
 from fedward_node.trainer.launch import create_first_model
 from fedward_protocol.tensors import read_tensors

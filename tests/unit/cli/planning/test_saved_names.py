@@ -2,7 +2,7 @@
 
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, noise, save
 
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 
 
 def test_a_label_that_only_one_patient_has_is_left_out_with_a_warning(tmp_path, command):

@@ -11,7 +11,7 @@ from hack.kube.build import binaries
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.yaml_text import YamlError, dump_all, load_all
 
 AMBIGUOUS = ["1e-3", "no", "y", "N", "False", "010", "0o17", "0X1F", "1_000", "12:30", "2024-01-01", "~", "=", ".5", ""]

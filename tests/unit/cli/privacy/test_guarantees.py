@@ -12,7 +12,7 @@ from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, site_job
 from fedward_cli.cluster.gateway import Spent
 from fedward_cli.folders.run import Attempt
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.observation.observe import History
 from fedward_cli.observation.outcome import Ending, result_of
 from fedward_cli.records import RESULT, write_record

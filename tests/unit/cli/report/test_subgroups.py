@@ -24,7 +24,7 @@ from tests.unit.node.scoring import (
 )
 from tests.unit.operator.site.conftest import policy
 
-from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.yaml_text import dump_all
