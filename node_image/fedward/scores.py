@@ -27,6 +27,7 @@ class CaseScores:
     each case, and from which probability, or None if it must be the most probable. In a built-in task's test,
     `subgroups` has each case's value in the columns of `evaluation.subgroups`. The built-in segmentation sets `drawn`,
     by region: whether each case's label has it, or None if its site does not draw that region.
+    At an external site, `notes` has each case's signs that its scan does not suit the model, as code and sentence.
     """
 
     cases: list[str]
@@ -39,6 +40,7 @@ class CaseScores:
     thresholds: dict[str, float | None] | None = None
     subgroups: dict[str, list[str | None]] | None = None
     drawn: dict[str, list[bool | None]] | None = None
+    notes: list[list[tuple[str, str]]] | None = None
 
     def to_json(self) -> str:
         """Serialise the scores."""

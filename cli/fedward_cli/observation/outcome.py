@@ -236,6 +236,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         validation = history.validation_of_best().get(name)
         measured = [means(validation.metrics)] if validation else []
     refused = sum(record.update.is_refused for record in records if record.update)
+    test = next((each for (site, _), each in history.tests.items() if site == name), pb.Evaluation())
     return SiteResult(
         name=name,
         state="Finished" if has_finished else status.state,
@@ -257,6 +258,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         # The number of patients costs seconds of accounting, so it waits for the end.
         patient_loss=losses.of_patients(plan, status.training_cases if ending.state != "Running" else 0, image),
         update_loss=losses.of_updates(releases),
+        unsuitable_scans=dict(sorted(test.summaries.unsuitable_scans.items())),
     )
 
 

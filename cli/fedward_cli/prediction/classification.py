@@ -65,11 +65,14 @@ def predict(model: TrainedModel, options: Options) -> bool:
         page.add(case.name, prediction)
         return _result(case, prediction, targets)
 
-    scans = writer.predict(predict_one, page, log, predictor.device.type, [])
+    scans = writer.predict(predict_one, page, log, predictor.device.type, predictor.assumptions)
     are_synthetic = all(map(is_synthetic, options.inputs))
     facts = {"files": found.files, "channels": ", ".join(model.plan.data.modalities), "decision": ". ".join(rules)}
-    page.write(page_file, facts, found.omissions, predictor.gaps, is_synthetic=are_synthetic)
+    warnings = [*predictor.assumptions, *found.omissions]
+    page.write(page_file, facts, warnings, predictor.gaps, is_synthetic=are_synthetic)
     writer.finish(exact_csv_text(_rows(scans, targets)))
+    for assumption in predictor.assumptions:
+        log.note(assumption)
     log.say(f"classified {log.written} of {len(cases)} scans, for research only: {table}")
     for gap in predictor.gaps if log.written else ():
         log.note(gap)

@@ -107,6 +107,8 @@ class SiteResult(Record):
     """Whether the model has seen test patients of this site, or their near-duplicates. Only a local run records it."""
     is_held_out_set: bool = False
     """Whether an external site is a part of the training sites' collection. Only a local run records it."""
+    unsuitable_scans: dict[str, Count] = Field(default={}, exclude_if=lambda value: not value)
+    """By cause, the least number of an external site's patients whose scans may not suit the model."""
 
 
 class ModelRecord(Record):

@@ -21,7 +21,7 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     folder.mkdir(exist_ok=True)
     scores = (each.model_dump() | {"mean_without": " ".join(each.mean_without)} for each in scores_of(result))
     write_csv(folder / "scores.csv", Score.model_fields, (each.values() for each in scores))
-    fields = [name for name in SiteResult.model_fields if name != "metrics"]
+    fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans")]
     # Released columns keep their places, so these come last, in the order in which they were added.
     added = ["traits", "validation_fold", "test_overlap", "is_held_out_set"]
     fields = [name for name in fields if name not in added] + added

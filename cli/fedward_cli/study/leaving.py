@@ -68,6 +68,9 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     if allowance.has_label_check:
         what = "How well your labels fit the model: rounded means, and a code for a fault that many share"
         yield Leaving(what, "with the scores", groups, ("label_check",))
+    if allowance.has_unsuitable_scans:
+        what = "Numbers of patients whose scans may not suit the model, by cause, such as a header without geometry"
+        yield Leaving(what, "with the test", groups, ("unsuitable_scans",))
     if account.sends_subgroups:
         yield _subgroups(account, groups)
     if account.share in _SHARED:

@@ -24,14 +24,14 @@ from fedward_imaging.datasets.voxels.shades import distinct_values, numbers_of
 from fedward_imaging.io.grids import coincide
 from fedward_imaging.io.streaming import Slice, StreamedVolume, stream_volume
 from fedward_imaging.survey.measurements import sampled_points
-from fedward_imaging.training.plausibility import unlike_training
+from fedward_imaging.training.plausibility import ScanNote, unlike_training
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.reasons import RefusedError
 
 
-def read_window(case: Case, plan: Plan) -> tuple[Scan, list[str]] | None:
+def read_window(case: Case, plan: Plan) -> tuple[Scan, list[ScanNote]] | None:
     """Return the part of a scan around its lesion, without labels, and `unlike_training` of the whole scan.
 
     The result is None if the case must be read whole.
@@ -120,4 +120,5 @@ def _read_around(lesion: Lesion, image: StreamedVolume) -> tuple[Scan, NDArray[n
     if lesion.has_others:
         findings |= {NoticeCode.SEVERAL_LESIONS}
     labels = np.zeros(values.shape, np.uint16)
-    return Scan(values[None], labels, affine, findings=findings, lesion=lesion._replace(box=box)), sample
+    scan = Scan(values[None], labels, affine, findings=findings, lesion=lesion._replace(box=box))
+    return replace(scan, has_position=image.header.has_position), sample

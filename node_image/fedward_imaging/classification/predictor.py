@@ -19,11 +19,11 @@ from fedward_imaging.classification.logistic import log_probabilities
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
-from fedward_imaging.datasets.voxels.findings import FINDINGS
 from fedward_imaging.datasets.voxels.scans import Images, Scan, read_images, read_lesion
 from fedward_imaging.doubts.scan_check import ScanCheck
+from fedward_imaging.doubts.suitability import judge_scan, separate_assumptions
 from fedward_imaging.training.allocation import reuse_freed_memory
-from fedward_imaging.training.plausibility import unlike_training
+from fedward_imaging.training.plausibility import ScanNote, unlike_training
 from fedward_imaging.training.prediction_device import PredictionDevice
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
@@ -54,6 +54,7 @@ class Predictor:
 
     Attributes:
         gaps: messages about the checks for unusual scans that this model lacks, or that are not calibrated.
+        assumptions: what had to be assumed about the scans so far.
 
     Raises:
         RefusedError: NETWORK_INVALID if the weights are not those of this model, or the backbone is not available.
@@ -67,6 +68,7 @@ class Predictor:
         self._device = PredictionDevice(warn)
         reuse_freed_memory()
         self._plan = plan
+        self.assumptions: list[str] = []
         self._counts = classifier.logit_counts(plan.data)
         self._thresholds = classifier.thresholds_by_target(plan.data, thresholds)
         self._model = load_classifier(plan, weights)
@@ -87,11 +89,11 @@ class Predictor:
         Raises:
             RefusedError: it cannot be read, lacks a channel, or has other dimensions or intensities than the model.
         """
-        scan, warnings = self._read(case)
-        warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
+        scan, of_voxels = read_for_classifier(case, self._plan)
         pictures = pictures_of_scan(scan, self._plan)
         inputs = self._run(partial(self._model.inputs, pictures))
-        warnings += self._check.notes(inputs)
+        notes = judge_scan(scan, self._plan, self._check, lambda: inputs, of_voxels)
+        warnings = list(separate_assumptions(notes, self.assumptions))
         logits = self._run(partial(self._model.logits, inputs))
         if not np.isfinite(logits).all():
             raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")
@@ -107,24 +109,24 @@ class Predictor:
         evidence = self._run(partial(self._model.evidence, pictures_of_scan(scan, self._plan), direction))
         return heat_map(scan, evidence, self._plan)
 
-    def _read(self, case: Case) -> tuple[Scan | Images, list[str]]:
-        """Return a scan, or the part of it that the model needs, and the signs that it does not suit the model."""
-        if self._plan.data.lesion and (window := read_window(case, self._plan)):
-            return window
-        scan = self._read_whole(case)
-        crop = crop_of_lesion(scan) if self._plan.data.lesion else None
-        return scan, unlike_training(scan.image, None, self._plan, crop)
-
-    def _read_whole(self, case: Case) -> Scan | Images:
-        channels = wanted_channels(self._plan.data)
-        if self._plan.data.lesion is None:
-            return read_images(case, channels)
-        if not (case.lesion and (case.label or case.masks)):
-            raise RefusedError(Reason.LABEL_MISSING, "the scan has no mask", "add one that is named like the scan")
-        scan = read_lesion(case, channels)
-        if scan.lesion is None:
-            raise RefusedError(Reason.LABEL_MISSING, "the mask marks no lesion", "if the scan shows one, draw it")
-        return scan
-
     def _run(self, compute: Callable[[], T]) -> T:
         return self._device.run(self._model, compute)
+
+
+def read_for_classifier(case: Case, plan: Plan) -> tuple[Scan | Images, list[ScanNote] | None]:
+    """Return a scan, or the part of it that the model needs, and the argument `of_voxels` of `judge_scan`.
+
+    Raises:
+        RefusedError: The scan cannot be read, or lacks the lesion that the model classifies.
+    """
+    channels = wanted_channels(plan.data)
+    if plan.data.lesion is None:
+        return read_images(case, channels), None
+    if window := read_window(case, plan):
+        return window
+    if not (case.lesion and (case.label or case.masks)):
+        raise RefusedError(Reason.LABEL_MISSING, "the scan has no mask", "add one that is named like the scan")
+    scan = read_lesion(case, channels)
+    if scan.lesion is None:
+        raise RefusedError(Reason.LABEL_MISSING, "the mask marks no lesion", "if the scan shows one, draw it")
+    return scan, unlike_training(scan.image, None, plan, crop_of_lesion(scan))

@@ -49,12 +49,12 @@ class ScanCheck:
 
     @classmethod
     def of_profiles(
-        cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path, warn: Callable[[str], None] | None = None
+        cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path | None, warn: Callable[[str], None] | None = None
     ) -> ScanCheck:
         """Build the check for unusual scans from `profiles`, the statistics of the training scans that a model stores.
 
         The check takes a prepared scan (slices, channels, height, width). The pretrained encoder that computes the
-        scan's features is looked for beside `weights`.
+        scan's features is looked for beside `weights`, if they are given.
         """
         if warn and has_covariance(profiles):
             warn(COVARIANCE_WARNING)

@@ -103,6 +103,7 @@ class Measurement:
         edges: coarse edge maps of the scan and its labels; None if there are no labels to learn.
         equal_channels: the pairs of indices of identical channels.
         has_gaps: whether slices between drawn ones count as undrawn.
+        has_position: whether the header contains the position of the voxels.
     """
 
     spacing: tuple[float, ...]
@@ -118,6 +119,7 @@ class Measurement:
     edges: Edges | None = None
     equal_channels: tuple[tuple[int, int], ...] = ()
     has_gaps: bool = False
+    has_position: bool = True
 
 
 def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles: int) -> Measurement:
@@ -156,6 +158,7 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
         drawings={name: measure_drawing(scan, *places[name], blanks) for name in targets if name in places},
         edges=measure_edges(scan.image, mask_of(filled, targets) if scan.slices else foreground) if targets else None,
         equal_channels=equal_channels(scan.image),
+        has_position=scan.has_position,
         has_gaps=scan.slices is not None and scan.slices.has_gaps,
     )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import compress
 
@@ -185,6 +185,18 @@ def _spacing(cases: _Cases) -> Iterator[Notice]:
         f"its median is {per_axis(percentile(spacings, 50))} mm"
     )
     yield from _about(unusual, NoticeCode.SPACING_MIXED, message, RESAMPLE)
+
+
+def lost_geometry(measurements: Mapping[str, Measurement]) -> tuple[Notice, ...]:
+    """Warn about the volumes whose header has no position, if others have one. `measurements` are by case."""
+    volumes = {name: each for name, each in measurements.items() if len(each.spacing) == 3}
+    lost = [name for name, each in volumes.items() if not each.has_position]
+    if len(lost) == len(volumes):
+        # A dataset of bare arrays is consistent in itself.
+        return ()
+    message = "headers have no geometry, unlike those of the other scans, so their spacing and axes may be wrong"
+    remedy = "Convert these scans again from their DICOM, and give their masks the same header."
+    return notice_about(lost, NoticeCode.GEOMETRY_MISSING, message, remedy)
 
 
 def _size(cases: _Cases) -> Iterator[Notice]:

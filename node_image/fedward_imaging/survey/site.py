@@ -42,7 +42,7 @@ from fedward_imaging.survey.classes import (
     without_rare_findings,
 )
 from fedward_imaging.survey.measurements import Measurement, measure, with_fewer_quantiles
-from fedward_imaging.survey.plausibility import implausible
+from fedward_imaging.survey.plausibility import implausible, lost_geometry
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.datasets.inspection import Inspection, Problem
@@ -194,6 +194,8 @@ def survey(
     notices = checked.notices()
     notices += incomplete_notices((each.case for each in checked.read if each.is_usable), channels)
     notices += [each for each in implausible(folder, channels, labels, cases) if not _is_repeated(each, notices)]
+    # Test cases count here, because a lost header would lower their scores unnoticed.
+    notices += lost_geometry({each.case.name: each.checked.kept[0] for each in checked.used if each.checked.kept})
     counted = shareable_targets(folder) if min_cases and not targets else folder.targets
     named = without_rare_findings(folder, counted, members, min_cases)
     counted = tuple(name for name in counted if folder.has_classes and (name in named or name in (targets or ())))

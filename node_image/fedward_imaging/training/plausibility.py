@@ -14,6 +14,7 @@ from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
 from fedward_imaging.survey.measurements import Scale, scale_of
 from fedward_imaging.training.grey_range import lacks_eight_bits
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
@@ -30,10 +31,25 @@ _MEASURED_BY_CT = (-1500, 3100)
 """The Hounsfield units from noisy air to metal. Padding lies below them."""
 
 
+class ScanNote(str):
+    """A sentence that says why a scan may not suit a model, with the code of its `cause`."""
+
+    __slots__ = ("cause",)
+    cause: NoticeCode
+
+    @classmethod
+    def of(cls, cause: NoticeCode, text: str) -> ScanNote:
+        note = cls(text)
+        note.cause = cause
+        return note
+
+
 def unlike_training(
     image: NDArray[np.float32], spacing: NDArray[np.float64] | None, plan: Plan, crop: NDArray[np.float32] | None = None
-) -> list[str]:
-    """Return a sentence for each sign that a scan does not suit a model of either task.
+) -> list[ScanNote]:
+    """Return a sentence for each sign in a scan's voxels that it does not suit a model.
+
+    This is one step of `doubts.suitability`, which predictions and evaluations call.
 
     Args:
         image: (channels, X, Y, Z), as it was read.
@@ -47,12 +63,14 @@ def unlike_training(
     warnings = [warning for each in channels if each[0] not in absent and (warning := _intensities(*each, plan))]
     if absent:
         found = ", ".join(name for name in names if name not in absent)
-        warnings.append(
+        text = (
             f"the scan has no {', '.join(absent)}, so the result is from {found} alone and may be much less accurate; "
             "see the model's score without each channel in its report"
         )
+        warnings.append(ScanNote.of(NoticeCode.CHANNEL_MISSING, text))
     if crop is not None and not np.ptp(crop, axis=(1, 2, 3)).any():
-        warnings.append("the scan is blank in and around the lesion; check that the mask belongs to it")
+        text = "the scan is blank in and around the lesion; check that the mask belongs to it"
+        warnings.append(ScanNote.of(NoticeCode.LABEL_ON_BLANK, text))
     warnings += _damage(names, image, crop, plan)
     warnings += _repeated_channels(names, image)
     if spacing is not None:
@@ -65,31 +83,36 @@ def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
     return [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]
 
 
-def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization, plan: Plan) -> str | None:
+def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization, plan: Plan) -> ScanNote | None:
     scale = scale_of(values)
     if scale is Scale.CONSTANT:
-        return f"channel {name} has the same value in every voxel; export it again"
+        text = f"channel {name} has the same value in every voxel; export it again"
+        return ScanNote.of(NoticeCode.CHANNEL_CONSTANT, text)
     if scaling.method != "window":  # each scan is scaled by itself, so its unit does not matter
         # A classifier of lesions has no window for CT either, so only its channel's name can rule CT out.
         may_take_ct = is_ct(name) or (plan.data.lesion and name == UNNAMED_CHANNEL)
         if scale is Scale.HOUNSFIELD and not may_take_ct:
-            return f"the scan looks like a CT, but the model's channel is {name}; check that it was trained on CT"
+            text = f"the scan looks like a CT, but the model's channel is {name}; check that it was trained on CT"
+            return ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
         return None
     found = f"values from {values.min():.4g} to {values.max():.4g}"
     if is_ct(name):
         remedy = "if it is a CT, convert it again with its intercept and without a window"
-        return None if scale.fits_ct else f"channel {name} does not look like Hounsfield units, with {found}; {remedy}"
+        text = f"channel {name} does not look like Hounsfield units, with {found}; {remedy}"
+        return None if scale.fits_ct else ScanNote.of(NoticeCode.NOT_HOUNSFIELD, text)
     if lacks_eight_bits(values, scaling):
-        return f"channel {name} has {found}, but the model was trained on pictures of 8 bits; check the result"
+        text = f"channel {name} has {found}, but the model was trained on pictures of 8 bits; check the result"
+        return ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
     if _misses_window(values, scaling):
         trained = f"{scaling.lower:.4g} to {scaling.upper:.4g}"
-        return f"channel {name} has {found}, but the model was trained on {trained}; check its unit"
+        text = f"channel {name} has {found}, but the model was trained on {trained}; check its unit"
+        return ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
     return None
 
 
 def _damage(
     names: Sequence[str], image: NDArray[np.float32], crop: NDArray[np.float32] | None, plan: Plan
-) -> Iterator[str]:
+) -> Iterator[ScanNote]:
     channels: dict[Fault, list[str]] = {}
     for index, (name, scaling) in enumerate(zip(names, normalization_of(plan), strict=True)):
         has_window = scaling.method == "window"
@@ -104,7 +127,8 @@ def _damage(
     for fault, damaged in channels.items():
         subject = f"channel {damaged[0]}" if len(damaged) == 1 else f"each of the channels {', '.join(damaged)}"
         effect = "the result misses what lies there" if fault is Fault.GAP else "the model may get too little contrast"
-        yield f"{subject} {fault}, so {effect}; export the scan again"
+        text = f"{subject} {fault}, so {effect}; export the scan again"
+        yield ScanNote.of(NoticeCode.SLICES_BLANK if fault is Fault.GAP else NoticeCode.VALUES_EXTREME, text)
 
 
 def _is_measured_ct(crop: NDArray[np.float32], channel: NDArray[np.float32]) -> bool:
@@ -122,17 +146,19 @@ def _misses_window(values: NDArray[np.float32], window: Normalization) -> bool:
     return bool(is_clipped or values.max() - lowest < _LEAST_SPAN * (window.upper - window.lower))
 
 
-def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iterator[str]:
+def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iterator[ScanNote]:
     equal = equal_channels(image)
     colours = {index for index, name in enumerate(names) if colour_index(name) is not None}
     colour_pairs = set(combinations(sorted(colours), 2))
     if colour_pairs and colour_pairs <= set(equal):
-        yield "the picture is grey, but the model takes colours; give the original in colour"
+        text = "the picture is grey, but the model takes colours; give the original in colour"
+        yield ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
     for copies in describe_copies(names, equal):
-        yield f"{copies}; give each its own file"
+        text = f"{copies}; give each its own file"
+        yield ScanNote.of(NoticeCode.CHANNEL_COPIED, text)
 
 
-def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[str]:
+def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[ScanNote]:
     if plan.training.spacing is None:
         return
     ratios = spacing / np.array(plan.training.spacing)
@@ -142,4 +168,5 @@ def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -
     if ratios.max() > _SPACING_RATIO or (is_small and ratios.max() < 1 / _SPACING_RATIO):
         found = " × ".join(f"{each:.3g}" for each in spacing)
         trained = " × ".join(f"{each:.3g}" for each in plan.training.spacing)
-        yield f"the spacing is {found} mm, but the model was trained at {trained} mm; check the header and the result"
+        text = f"the spacing is {found} mm, but the model was trained at {trained} mm; check the header and the result"
+        yield ScanNote.of(NoticeCode.SPACING_UNLIKE_TRAINING, text)

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedward.scores import CaseScores
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.label_check.findings import CaseFinding
 from fedward_protocol.plan import Evaluation, metric_name
 from fedward_protocol.scores.known_metrics import by_relevance, is_error
@@ -17,6 +18,8 @@ from fedward_protocol.spreadsheets import csv_text
 
 _ERROR = "label_error"
 """A classifier's column: the largest distance between a probability and its label."""
+_SCAN_NOTES = "scan_notes"
+"""An external site's column: why a scan may not suit the model."""
 
 
 def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation, findings: Sequence[CaseFinding] = ()) -> bytes:
@@ -35,6 +38,10 @@ def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation, finding
     if findings:
         rows = _with_findings(rows, findings)
         columns = list(dict.fromkeys(["case", "patient", "split", *columns, "doubt", "note"]))
+    if _SCAN_NOTES in columns:
+        # A new column comes last, because programs may read the earlier ones by their position.
+        columns.remove(_SCAN_NOTES)
+        columns.append(_SCAN_NOTES)
 
     cells = [[row.get(column) for column in columns] for row in rows]
     return csv_text([columns, *cells]).encode("utf-8-sig", errors="backslashreplace")
@@ -65,4 +72,7 @@ def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:
             row[_ERROR] = max(row.get(_ERROR, 0.0), abs(float(probability) - int(label)))
             row[f"label_{name}"] = int(label)
             row[f"probability_{name}"] = float(probability)
+    for row, notes in zip(rows, scores.notes or (), strict=False):
+        # As in a prediction, an assumption is stated once for all scans.
+        row[_SCAN_NOTES] = ". ".join(text for cause, text in notes if cause != NoticeCode.GEOMETRY_ASSUMED)
     return rows

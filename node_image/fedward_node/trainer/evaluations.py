@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import logging
 import math
+from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Mapping
 from pathlib import Path
 
@@ -85,6 +86,7 @@ class Evaluations:
                 histograms = with_mistakes(scores.histograms(), scores.predictions(), scores.patients, targets)
                 evaluation.summaries.CopyFrom(Summaries(moments, histograms).message())
                 evaluation.summaries.MergeFrom(pb.Summaries(group_sizes=group_sizes(scores)))
+                evaluation.summaries.unsuitable_scans.update(_patients_by_note(scores))
             if is_test:
                 add_subgroups(evaluation, scores, self._plan)
         # It is repeated with each evaluation, because the hub drops an update that comes late.
@@ -139,6 +141,15 @@ class Evaluations:
 
     def _path(self, model_digest: bytes, split: str) -> Path:
         return self._scores / f"{model_digest.hex()}.{split}.json.gz"
+
+
+def _patients_by_note(scores: CaseScores) -> dict[str, int]:
+    """Return how many patients have a scan that may not suit the model, by cause."""
+    patients = defaultdict(set)
+    for patient, notes in zip(scores.patients, scores.notes or (), strict=False):
+        for cause, _ in notes:
+            patients[cause].add(patient)
+    return {cause: len(affected) for cause, affected in patients.items()}
 
 
 def _dated(findings: Findings) -> list[CaseFinding]:

@@ -109,3 +109,12 @@ class NoticeCode(StrEnum):
     """No usable case is held out."""
     SPLIT_NOT_APPLIED = "SplitNotApplied"
     """The dataset has cross-validation folds, and does not choose one."""
+    GEOMETRY_MISSING = "GeometryMissing"
+    """Headers have no position, unlike those of the other scans or of the model's training."""
+
+    # Found by comparing a scan with a trained model.
+    GEOMETRY_ASSUMED = "GeometryAssumed"
+    """A header has no position, which may be true of the model's training scans too."""
+    SPACING_UNLIKE_TRAINING = "SpacingUnlikeTraining"
+    INTENSITIES_UNLIKE_TRAINING = "IntensitiesUnlikeTraining"
+    SCAN_UNLIKE_TRAINING = "ScanUnlikeTraining"

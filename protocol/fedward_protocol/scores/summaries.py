@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 
+from fedward_protocol.datasets.unsuitable_scans import CAUSES
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.plan.evaluation import MOST_SUBGROUP_COLUMNS, MOST_SUBGROUPS
@@ -36,6 +37,7 @@ class Summaries:
         noisy: the sums that replace `moments`, `histograms` and `gains` in a job with `evaluation.noise`.
         subgroups: the sums of each subgroup, in a test with `evaluation.subgroups`.
         label_check: the result of the site's latest check of labels, which may have used an earlier model.
+        unsuitable_scans: by cause, the number of patients in an external test whose scans may not suit the model.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
@@ -44,6 +46,7 @@ class Summaries:
     noisy: NoisySummary = field(default_factory=NoisySummary)
     subgroups: tuple[SubgroupSums, ...] = ()
     label_check: Evidence | None = None
+    unsuitable_scans: Mapping[str, int] = field(default_factory=dict)
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -55,6 +58,9 @@ class Summaries:
             NoisySummary(_noisy(message.noisy_means), _noisy(message.noisy_classes)),
             tuple(map(_subgroup, message.subgroups)),
             label_check=Evidence.read(message.label_check) if message.HasField("label_check") else None,
+            unsuitable_scans={
+                code: count for code, count in sorted(message.unsuitable_scans.items()) if code in CAUSES
+            },
         )
 
     def message(self) -> pb.Summaries:
@@ -67,6 +73,7 @@ class Summaries:
             noisy_classes={name: pb.NoisySums(**asdict(each)) for name, each in self.noisy.classes.items()},
             subgroups=[pb.SubgroupSums(**asdict(each)) for each in self.subgroups],
             label_check=self.label_check.message() if self.label_check else None,
+            unsuitable_scans=self.unsuitable_scans,
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:

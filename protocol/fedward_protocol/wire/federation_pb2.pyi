@@ -221,6 +221,26 @@ class Summaries(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class UnsuitableScansEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     MOMENTS_FIELD_NUMBER: _builtins.int
     HISTOGRAMS_FIELD_NUMBER: _builtins.int
     GAINS_FIELD_NUMBER: _builtins.int
@@ -230,6 +250,7 @@ class Summaries(_message.Message):
     SUBGROUPS_FIELD_NUMBER: _builtins.int
     LABEL_CHECK_FIELD_NUMBER: _builtins.int
     GROUP_SIZES_FIELD_NUMBER: _builtins.int
+    UNSUITABLE_SCANS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def moments(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
         """by metric"""
@@ -268,6 +289,10 @@ class Summaries(_message.Message):
     def group_sizes(self) -> _containers.MessageMap[_builtins.str, Global___GroupSize]:
         """by metric; from the trainer to its gateway, which does not pass it on"""
 
+    @_builtins.property
+    def unsuitable_scans(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """Only in an external test: patients by cause (fedward_protocol.datasets.unsuitable_scans), rounded down for minCases."""
+
     def __init__(
         self,
         *,
@@ -280,10 +305,11 @@ class Summaries(_message.Message):
         subgroups: _abc.Iterable[Global___SubgroupSums] | None = ...,
         label_check: Global___LabelCheck | None = ...,
         group_sizes: _abc.Mapping[_builtins.str, Global___GroupSize] | None = ...,
+        unsuitable_scans: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

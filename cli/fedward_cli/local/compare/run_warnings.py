@@ -11,6 +11,7 @@ from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.weaknesses import POOR_MODEL
+from fedward_protocol.datasets.unsuitable_scans import CAUSES
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.text import listed
 
@@ -55,6 +56,7 @@ def warnings_of_runs(
             settled.update(each.code for each in read_warnings(run.folder))
         if run.variant in baselines and federated:  # only a model of all sites can compare their labels
             settled.update((*WARNINGS, LABELS_CONTRADICTED))
+            settled.update(CAUSES)  # other sites' scans are expected to be unlike those of a site alone
         for finding in findings_of(run.result, run.folder):
             if finding.severity != "note" and finding.code not in settled:
                 own = tuple(site for site in finding.sites if sites is None or site in sites)

@@ -9,6 +9,7 @@ from fedward_cli.records.preparation import common_statement, severity_of, sites
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.datasets.unsuitable_scans import CAUSES
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
@@ -25,6 +26,7 @@ _SYMPTOMS: Mapping[str, Sequence[str]] = {
 def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
     """Yield the findings about the sites' data: warnings, excluded cases, unlabelled slices and undeclared patients."""
     yield from of_warnings([each for each in warnings if not _is_symptom(each, result)])
+    yield from _unsuitable_scans(result, warnings)
     yield from _unexplained_skips(result, warnings)
     if aside := [f"{site.set_aside_cases} at {site.name}" for site in result.sites if site.set_aside_cases]:
         yield Finding(
@@ -80,6 +82,28 @@ def of_warnings(warnings: Sequence[DataWarning]) -> Iterator[Finding]:
 def _is_symptom(warning: DataWarning, result: Result) -> bool:
     verdicts = (site.label_check for site in result.sites if (site.name,) == warning.sites)
     return any(verdict and warning.code in _SYMPTOMS.get(verdict.reason, ()) for verdict in verdicts)
+
+
+def _unsuitable_scans(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+    """Yield a finding for each cause for which an external site's scans may not suit the model."""
+    for site in result.sites:
+        reported = {each.code for each in warnings if site.name in each.sites}
+        if NoticeCode.GEOMETRY_MISSING in reported:
+            reported.add(NoticeCode.GEOMETRY_ASSUMED)
+        for code, (statement, remedy) in CAUSES.items():
+            patients = site.unsuitable_scans.get(code)
+            if not patients or code in reported:
+                continue
+            message = f"The scans of at least {plural(patients, 'patient')} {statement}."
+            if code == NoticeCode.GEOMETRY_ASSUMED:
+                yield Finding(code=code, severity="note", sites=(site.name,), message=message, remedy=remedy)
+                continue
+            yield Finding(
+                code=code,
+                sites=(site.name,),
+                message=f"{message} They count in the scores.",
+                remedy=f"{remedy} The site's cases.csv marks them in its column scan_notes.",
+            )
 
 
 def _unexplained_skips(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:

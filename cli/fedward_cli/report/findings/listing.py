@@ -22,7 +22,15 @@ from fedward_cli.tasks import unused_fields
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.label_check.evidence import Cause
 
-_FIRST = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR, RESULT_OUTDATED, *Cause, WRONG_LABELS_LEARNT)
+_FIRST = (
+    NoticeCode.OPT_OUT_UNKNOWN,
+    NoticeCode.OPT_OUT_UNCLEAR,
+    RESULT_OUTDATED,
+    *Cause,
+    WRONG_LABELS_LEARNT,
+    NoticeCode.GEOMETRY_MISSING,
+    NoticeCode.INTENSITIES_UNLIKE_TRAINING,
+)
 """The codes of the findings that are listed first within their severity, in this order.
 
 They mean that a patient's opt-out may have been ignored, or that all other findings rest on faulty data.

@@ -53,6 +53,7 @@ class Scan:
         slices: the slices whose labels are known, if the dataset has undrawn slices. The others have the label
             `IGNORE`.
         lesion: the place of the lesion, if the case is read for a classifier of lesions and has one.
+        has_position: whether the header contains the position of the voxels.
     """
 
     image: NDArray[np.float32]
@@ -63,6 +64,7 @@ class Scan:
     is_turned: bool = False
     slices: DrawnSlices | None = None
     lesion: Lesion | None = None
+    has_position: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,10 @@ class Images:
     @property
     def is_turned(self) -> bool:
         return self.grid.is_turned
+
+    @property
+    def has_position(self) -> bool:
+        return self.grid.has_position
 
 
 def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
@@ -125,7 +131,14 @@ def read_lesion(case: Case, channels: Sequence[str]) -> Scan:
 
 def _without_labels(images: Images) -> Scan:
     labels = np.zeros(images.image.shape[1:], np.uint16, order="F")
-    return Scan(images.image, labels, images.affine, findings=images.findings, is_turned=images.is_turned)
+    return Scan(
+        images.image,
+        labels,
+        images.affine,
+        findings=images.findings,
+        is_turned=images.is_turned,
+        has_position=images.has_position,
+    )
 
 
 def size_of(case: Case, channels: Sequence[str]) -> ScanSize:
@@ -168,7 +181,15 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
     if _has_label_for_background(labels, label_map.legend):
         findings.add(NoticeCode.LABEL_COVERS_MOST)
     is_turned = case.lesion is not None and reference.grid.is_turned
-    scan = Scan(image, labels, reference.affine, label_map.legend, frozenset(findings), is_turned)
+    scan = Scan(
+        image,
+        labels,
+        reference.affine,
+        label_map.legend,
+        frozenset(findings),
+        is_turned,
+        has_position=reference.has_position,
+    )
     has_undrawn_slices = case.skips_slices and labels.shape[2] > 1 and not case.is_blank
     return _ignoring_undrawn_slices(scan, label_map.present) if has_undrawn_slices else scan
 

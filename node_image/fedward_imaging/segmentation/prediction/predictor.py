@@ -17,11 +17,11 @@ from fedward_imaging.damage.missing_slices import FieldOfView
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.regions import region_names
-from fedward_imaging.datasets.voxels.findings import FINDINGS
 from fedward_imaging.datasets.voxels.scans import Images, read_images
 from fedward_imaging.doubts.buffers import read_profiles
 from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE
 from fedward_imaging.doubts.scan_check import ScanCheck
+from fedward_imaging.doubts.suitability import judge_scan, separate_assumptions
 from fedward_imaging.io.grids import Grid
 from fedward_imaging.segmentation.inference import segment_prepared, slices_of
 from fedward_imaging.segmentation.networks import load_network
@@ -31,7 +31,6 @@ from fedward_imaging.segmentation.specification import check_settings
 from fedward_imaging.segmentation.validation import limits_of
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.dimensions import unsuitable_kind
-from fedward_imaging.training.plausibility import unlike_training
 from fedward_imaging.training.prediction_device import PredictionDevice
 from fedward_protocol.plan import LabelValue, Plan
 
@@ -147,14 +146,10 @@ class Predictor:
         dimensions = len(self._plan.training.patch)
         spacing = np.linalg.norm(scan.affine[:3, :dimensions], axis=0)
         self._check_size(scan.image.shape[1:], spacing)
-        warnings = unlike_training(scan.image, spacing, self._plan)
-        warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
-        if scan.image.shape[3] > 1 and not scan.grid.has_position:
-            warnings += self._without_geometry(spacing)
 
         prepared = prepare(scan.image, scan.affine, self._plan)
-        if not prepared.absent:  # such a scan has a note already, and is unlike the others for that reason alone
-            warnings += self._check.notes(slices_of(prepared.image, self._plan))
+        notes = judge_scan(scan, self._plan, self._check, partial(slices_of, prepared.image, self._plan))
+        warnings = list(separate_assumptions(notes, self.assumptions))
         segmentation = self._device.run(
             self._network,
             partial(
@@ -193,22 +188,6 @@ class Predictor:
         masks = {label.region: partial(segmentation.mask, index) for index, label in self._painted}
         readers = {label.region: partial(probabilities.read, index) for index, label in self._painted if probabilities}
         return Prediction(labels, scan.grid, sizes, warnings, masks, scan, readers)
-
-    def _without_geometry(self, spacing: NDArray[np.float64]) -> list[str]:
-        """Return the warning for a volume whose header has no geometry, so that its `spacing` is only assumed.
-
-        If that spacing equals the model's, the training scans probably had no geometry either. The text is then added
-        once to `assumptions` instead, because a warning on every result would hide the important ones.
-        """
-        shown = " × ".join(f"{each:.3g}" for each in spacing)
-        assumption = f"the volumes assume voxels of {shown} mm, and the axes may be wrong"
-        lacking = "geometry" if np.allclose(spacing, 1) else "position"
-        if not np.allclose(spacing, self._plan.training.spacing or spacing):
-            return [f"the header has no {lacking}, so {assumption}; convert the scan again from its DICOM"]
-        text = f"not known: the {lacking} of some scans, whose headers have none; {assumption}"
-        if text not in self.assumptions:
-            self.assumptions.append(text)
-        return []
 
     def _is_covered(self, size: RegionSize) -> bool:
         """Return whether other regions hide so much of a region in the label map that the user must be warned.

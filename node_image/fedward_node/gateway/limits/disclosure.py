@@ -81,7 +81,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Evaluation.model_digest": _audited("evaluation", "model"),
     "Evaluation.metrics": _audited("evaluation", "metrics"),
     "Evaluation.evaluate_seconds": _audited("evaluation", "seconds"),
-    "Evaluation.summaries": _audited("evaluation", *_SUMMARIES, "subgroups"),
+    "Evaluation.summaries": _audited("evaluation", *_SUMMARIES, "subgroups", "unsuitable_scans"),
     "Evaluation.test": _audited("evaluation", "split"),
     "Evaluation.sample": Rule.CHOSEN,
     "Refusal.reason": _audited("failure", "reason"),
@@ -171,6 +171,11 @@ class Allowance:
         not leave beside subgroups either, whose counts of right decisions would divide them further.
         """
         return self.min_cases <= 1 or (is_test and not self.subgroups)
+
+    @property
+    def has_unsuitable_scans(self) -> bool:
+        """Whether an external test counts the scans that may not suit the model, on the terms of the label check."""
+        return self.has_label_check and not self.has_updates
 
     @classmethod
     def of(

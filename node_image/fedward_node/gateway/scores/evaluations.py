@@ -15,6 +15,7 @@ from fedward_node.gateway.scores.clinical import ClinicalRelease, Form, clinical
 from fedward_node.gateway.scores.confusion_matrix import with_released_mistakes, without_mistakes
 from fedward_node.gateway.scores.group_sizes import described_by_metric
 from fedward_node.gateway.scores.label_check import evidence_facts, released_evidence
+from fedward_node.gateway.scores.unsuitable_scans import released_counts
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -97,6 +98,8 @@ def release(
         histograms=histograms if len(histograms) <= allowance.most_classes else {},
         gains=_of_enough_patients(given.gains, with_gains, min_cases) if is_test and allowance.has_gains else {},
         label_check=label_check,
+        # Where all scores are withheld, a count could reveal how many patients have the classes of the job.
+        unsuitable_scans=released_counts(given.unsuitable_scans, allowance) if is_test and names else {},
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
     means |= {
@@ -223,6 +226,7 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
         "gains": {name: list(astuple(each)) for name, each in found.gains.items()},
         "histograms": {name: _histogram_facts(each) for name, each in found.histograms.items()},
     }
+    facts["unsuitable_scans"] = dict(found.unsuitable_scans)
     if found.label_check:
         facts["label_check"] = evidence_facts(found.label_check)
     if found.noisy:

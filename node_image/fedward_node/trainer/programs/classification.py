@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -16,26 +16,32 @@ from fedward_imaging.classification.cases import Features, Pictures, classes_in,
 from fedward_imaging.classification.examples import write_examples as write_examples
 from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.fine_tuning import fine_tune, try_step
-from fedward_imaging.classification.head_check import calibrate_head
+from fedward_imaging.classification.head_check import calibrate_head, check_of_head
 from fedward_imaging.classification.inference import FrozenFeatures, find_frozen_backbone, network_logits
 from fedward_imaging.classification.label_check import check_classes
 from fedward_imaging.classification.network import Network
+from fedward_imaging.classification.predictor import read_for_classifier
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.classification.scores import score_cases
 from fedward_imaging.datasets.cases import TRAINING, VALIDATION
 from fedward_imaging.datasets.classified_cases import Example
-from fedward_imaging.datasets.job_cases import Split, reported_counts
+from fedward_imaging.datasets.job_cases import Listed, Split, reported_counts
 from fedward_imaging.datasets.selection import check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
+from fedward_imaging.doubts.buffers import read_profiles
 from fedward_imaging.doubts.calibration import Calibration, describable
 from fedward_imaging.doubts.limits import first_rows
+from fedward_imaging.doubts.scan_check import ScanCheck
+from fedward_imaging.doubts.suitability import judge_scan
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.layers import repair_variances
+from fedward_imaging.training.plausibility import ScanNote
 from fedward_imaging.training.pretrained import find_weights
 from fedward_imaging.training.stepping import Precision
 from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_node.trainer.programs.scan_notes import ScanNotes
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_node.trainer.programs.validation import ValidationCases
 from fedward_protocol import classifier
@@ -102,6 +108,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
 
     samples = len({each.patient for each in counted}) if is_private else len(counted)
     groups = CaseGroups(job, plan)
+    notes = ScanNotes(job, plan, cases.listed, partial(_judge, plan, lambda example: example.kept))
     described = describable(cases.listed, VALIDATION, job.min_cases)
     compare = partial(
         check_classes, lambda each: head.logits_of(each.kept[None], tensors)[0], plan, min_cases=job.min_cases
@@ -113,7 +120,9 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
         labels.run_if_due(task)
         if task.tests:
             store.delete()  # a program that trains alone is killed after its test
-            task.submit_test(groups.add_to(score(cases.test)))
+            scores = score(cases.test)
+            scores = notes.add_to(scores, task, lambda: check_of_head(with_rounded_statistics(tensors), plan))
+            task.submit_test(groups.add_to(scores))
             continue
         metrics = score(validation.cases(task)) if task.evaluates else None
         if task.trains and task.round > 1 and sends_profiles(plan):  # the first round pools the statistics
@@ -179,6 +188,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
         return score_cases(logits, examples[: len(logits)], plan)
 
     groups = CaseGroups(job, plan)
+    notes = ScanNotes(job, plan, cases.listed, partial(_judge, plan, lambda example: example.kept()))
     calibration = Calibration(plan, cases.listed, lambda example: example.kept(), job.min_cases)
     counted = _counted_for_training(cases)
     trained = cases.training or counted
@@ -190,13 +200,22 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
         repair_variances(network)
         labels.run_if_due(task)
         if task.tests:
-            task.submit_test(groups.add_to(score(cases.test, task)))
+            scores = score(cases.test, task)
+            scores = notes.add_to(scores, task, lambda: ScanCheck.of_profiles(read_profiles(network), plan, None))
+            task.submit_test(groups.add_to(scores))
             continue
         metrics = score(validation.cases(task), task) if task.evaluates else None
         steps, loss = fine_tune(network, trained, plan, task, precision, len(counted)) if task.trains else (0, np.nan)
         calibration.contribute(network, task)
         if not task.stopped:
             task.submit(network, len(counted), metrics, steps=steps, loss=loss)
+
+
+def _judge(
+    plan: Plan, inputs_of: Callable[[Example[Any]], Any], check: ScanCheck, listed: Listed[Example[Any]]
+) -> list[ScanNote]:
+    scan, of_voxels = read_for_classifier(listed.case, plan)
+    return judge_scan(scan, plan, check, partial(inputs_of, listed.kept), of_voxels)
 
 
 def _known_classes(example: Example[Any]) -> list[tuple[int, int]]:

@@ -14,9 +14,11 @@ import fedward
 from fedward.gpu_turns import gpu_turn, in_turns
 from fedward.scores import CaseScores
 from fedward_imaging.datasets.cases import TEST
-from fedward_imaging.datasets.job_cases import reported_counts
+from fedward_imaging.datasets.job_cases import Listed, reported_counts
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.selection import check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
+from fedward_imaging.datasets.voxels.scans import read_images
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device, vacate_gpu
 from fedward_imaging.training.lean_import import without_optional_packages
@@ -31,7 +33,10 @@ from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 with without_optional_packages():
+    from fedward_imaging.doubts.buffers import read_profiles
     from fedward_imaging.doubts.calibration import Calibration
+    from fedward_imaging.doubts.scan_check import ScanCheck
+    from fedward_imaging.doubts.suitability import judge_scan
     from fedward_imaging.segmentation.ablation import with_ablations
     from fedward_imaging.segmentation.ballot import Ballot
     from fedward_imaging.segmentation.cases import Item, drawn_regions, load_cases, unit_traits
@@ -53,7 +58,9 @@ with without_optional_packages():
     from fedward_imaging.training.cache import Cache
     from fedward_imaging.training.checkpoint import Checkpoint
     from fedward_imaging.training.layers import repair_variances
+    from fedward_imaging.training.plausibility import ScanNote
     from fedward_node.trainer.programs.probe_rounds import ProbeRounds
+    from fedward_node.trainer.programs.scan_notes import ScanNotes
 
 __all__ = [
     "Checkpoint",
@@ -92,6 +99,7 @@ def main() -> None:
     if plan.model.is_probe and cases.training and plan.rounds.count:
         probe = ProbeRounds(network, cases.training, plan, cache)
     groups = CaseGroups(job, plan)
+    notes = ScanNotes(job, plan, cases.listed, partial(_judge, plan))
     skipped, set_aside = reported_counts([cases], job.min_cases)
     federation = fedward.connect(
         network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=skipped
@@ -116,6 +124,7 @@ def main() -> None:
         if task.tests:
             scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True, tally=tally)
             scores = with_ablations(scores, network, cases.test, plan, task, job.min_cases)
+            scores = notes.add_to(scores, task, lambda: ScanCheck.of_profiles(read_profiles(network), plan, None))
             task.submit_test(within_max_metrics(groups.add_to(scores), plan))
             continue
         digest = _digest(network)
@@ -174,6 +183,11 @@ def _network_on(device: torch.device, job: fedward.Job, plan: Plan) -> torch.nn.
         with gpu_turn(partial(vacate_gpu, network)):
             try_step(network, plan)
     return network
+
+
+def _judge(plan: Plan, check: ScanCheck, listed: Listed[Item]) -> list[ScanNote]:
+    scan = read_images(listed.case, wanted_channels(plan.data))
+    return judge_scan(scan, plan, check, lambda: slices_of(listed.kept()["image"], plan))
 
 
 def _report(task: fedward.Task, checkpoint: Checkpoint, private: DpSgd | None) -> dict[str, Any]:

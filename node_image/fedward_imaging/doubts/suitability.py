@@ -1,0 +1,78 @@
+"""Decide whether a scan suits a trained model. Predictions and external tests of both tasks use only this module.
+
+A note never keeps a scan from being predicted or scored, so it cannot bias a test.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.voxels.findings import FINDINGS
+from fedward_imaging.datasets.voxels.scans import Images, Scan
+from fedward_imaging.doubts.scan_check import ScanCheck
+from fedward_imaging.training.plausibility import ScanNote, unlike_training
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.plan import Plan
+
+
+def judge_scan(
+    scan: Scan | Images,
+    plan: Plan,
+    check: ScanCheck,
+    inputs: Callable[[], Any],
+    of_voxels: Sequence[ScanNote] | None = None,
+) -> list[ScanNote]:
+    """Return a note for each sign that a scan does not suit a model.
+
+    Args:
+        scan: The scan as it was read.
+        plan: The job that trained the model.
+        check: The model's check for scans of another kind.
+        inputs: Returns the preprocessed scan that `check` takes. It is called only if that check runs.
+        of_voxels: The result of `unlike_training`, if the reader has computed it. A classifier of lesions does so
+            while it reads, because it keeps only a part of the scan.
+    """
+    spacing = np.linalg.norm(scan.affine[:3, : len(plan.training.patch)], axis=0)
+    if of_voxels is None:
+        of_voxels = unlike_training(scan.image, spacing, plan)
+    notes = list(of_voxels)
+    for code in sorted(scan.findings):
+        message, _ = FINDINGS[code]
+        notes.append(ScanNote.of(code, message))
+    is_volume = scan.image.shape[3] > 1
+    if is_volume and not scan.has_position:
+        notes.append(_without_geometry(spacing, plan))
+    # A scan that lacks a channel has a note already, and is unlike the others for that reason alone.
+    is_complete = all(note.cause is not NoticeCode.CHANNEL_MISSING for note in notes)
+    if is_complete and check.ratio is not None:
+        notes += (ScanNote.of(NoticeCode.SCAN_UNLIKE_TRAINING, text) for text in check.notes(inputs()))
+    return notes
+
+
+def separate_assumptions(notes: Iterable[ScanNote], assumptions: list[str]) -> Iterator[str]:
+    """Yield the notes to show beside a scan's result, and add each of the others once to `assumptions`.
+
+    An assumption usually holds for all scans, and a warning on every result would hide the important ones.
+    """
+    for note in notes:
+        if note.cause is not NoticeCode.GEOMETRY_ASSUMED:
+            yield str(note)
+        elif note not in assumptions:
+            assumptions.append(str(note))
+
+
+def _without_geometry(spacing: NDArray[np.float64], plan: Plan) -> ScanNote:
+    """Return the note for a volume whose header has no geometry, so that its `spacing` is only assumed."""
+    shown = " × ".join(f"{each:.3g}" for each in spacing)
+    assumption = f"the volumes assume voxels of {shown} mm, and the axes may be wrong"
+    lacking = "geometry" if np.allclose(spacing, 1) else "position"
+    if plan.training.spacing is None or np.allclose(spacing, plan.training.spacing):
+        # Nothing shows that the training scans had a geometry.
+        text = f"not known: the {lacking} of some scans, whose headers have none; {assumption}"
+        return ScanNote.of(NoticeCode.GEOMETRY_ASSUMED, text)
+    text = f"the header has no {lacking}, so {assumption}; convert the scan again from its DICOM"
+    return ScanNote.of(NoticeCode.GEOMETRY_MISSING, text)

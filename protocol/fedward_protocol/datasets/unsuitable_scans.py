@@ -1,0 +1,37 @@
+"""The causes for which scans may not suit a model. An external site reports how many patients have each."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fedward_protocol.datasets.notices import NoticeCode
+
+_EXPORT = "Export these scans again."
+_CONVERT = "Convert these scans again from their DICOM."
+
+CAUSES: Mapping[str, tuple[str, str]] = {
+    NoticeCode.GEOMETRY_MISSING: ("have no geometry in their header", _CONVERT),
+    NoticeCode.GEOMETRY_ASSUMED: (
+        "have no position in their header, so their spacing and axes are assumed",
+        "Check that they were converted in the same way as the training scans.",
+    ),
+    NoticeCode.SPACING_UNLIKE_TRAINING: ("have a spacing far from that of the training", "Check their headers."),
+    NoticeCode.INTENSITIES_UNLIKE_TRAINING: (
+        "have intensities or colours unlike those of the training",
+        "Check their modality and their unit.",
+    ),
+    NoticeCode.NOT_HOUNSFIELD: ("do not look like Hounsfield units", _CONVERT),
+    NoticeCode.CHANNEL_CONSTANT: ("have a channel with a single value", _EXPORT),
+    NoticeCode.CHANNEL_MISSING: ("lack a channel of the model", "If that channel was acquired, add its files."),
+    NoticeCode.CHANNEL_COPIED: ("have the same image in two channels", "Give each channel its own file."),
+    NoticeCode.SLICES_BLANK: ("have blank slices between others", _EXPORT),
+    NoticeCode.VALUES_EXTREME: ("have extreme values, which reduce the contrast", _EXPORT),
+    NoticeCode.SCAN_UNLIKE_TRAINING: (
+        "are unlike those that trained the model",
+        "Check their body part, modality and channels.",
+    ),
+}
+"""By code, the end of a sentence that begins with "The scans", and the remedy.
+
+Only these counts may leave a site. Add no cause that describes a label, such as the number of a mask's lesions.
+"""
