@@ -411,6 +411,7 @@ def predict(
     from fedward_cli.prediction.log import Log
     from fedward_cli.prediction.options import Options
     from fedward_cli.prediction.run import predict_with
+    from fedward_imaging.training.device import restoring_settings
 
     paths = [inputs] if isinstance(inputs, str | os.PathLike) else list(inputs)
     if not paths:
@@ -427,7 +428,8 @@ def predict(
         probabilities=probabilities,
         log=Log(quiet=quiet),
     )
-    predictions = predict_with(model.folder if isinstance(model, Run) else Path(model).expanduser(), options)
+    with restoring_settings():
+        predictions = predict_with(model.folder if isinstance(model, Run) else Path(model).expanduser(), options)
     if any(each.failure for each in predictions.scans):
         raise PredictionFailedError(predictions)
     return predictions
