@@ -305,6 +305,12 @@ RENAMED: dict[str, str] = {
     "fedward_imaging.importing.channels.Choice": "fedward_imaging.importing.channels.SeriesChoice",
     "fedward_imaging.importing.report.Report": "fedward_imaging.importing.report.ImportReport",
     "fedward_imaging.importing.state.Record": "fedward_imaging.importing.state.ImportedCase",
+    "fedward_imaging.datasets.lesions.has_folders_of": (
+        "fedward_imaging.datasets.discovery.separate_masks.has_folders_of"
+    ),
+    "fedward_imaging.datasets.lesions.names_of_mask": (
+        "fedward_imaging.datasets.discovery.separate_masks.names_of_mask"
+    ),
     "fedward_imaging.segmentation.label_check.comparison.Comparison": (
         "fedward_imaging.segmentation.label_check.comparison.MaskAgreement"
     ),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import csv
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,13 +12,12 @@ from fedward_cli.errors import InputError
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.output import PROBABILITIES, VOLUMES, first_file, journal_of
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Legend, Volume
+from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, pair_separate_masks
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.lesions import (
     find_masks,
-    has_folders_of,
     lesion_labels,
     masks_without_scans,
-    names_of_mask,
     with_masks,
 )
 from fedward_imaging.datasets.names import stem_of
@@ -44,7 +43,7 @@ class _Region:
 
 
 class LesionMasks:
-    """The folder of `--masks`: a dataset that holds the scans too, or else masks that are named like their scans.
+    """The folder of `--masks`: a dataset that holds the scans too, or else a folder of masks alone.
 
     The lesion's value comes from `--label`, a segmentation's table of volumes, or a dataset.json in the folder or
     above it. Without any of these, the masks must have only one label.
@@ -69,7 +68,7 @@ class LesionMasks:
             if any(path.is_relative_to(root) for path in images):
                 found = find_masks(root)
             else:
-                found = _paired_by_name(root, scans, self._predicted_labels())
+                found = _separate_masks(root, scans, self._predicted_labels())
         except RefusedError as error:
             raise InputError(f"--masks {folder}: {error.detail or error}") from error
         if given:
@@ -171,13 +170,10 @@ def _read_regions(table: Path) -> dict[str, list[_Region]]:
     return dict(regions)
 
 
-def _short_name(scan: Case) -> str:
-    """Return the name of a scan's file, or of a series' folder. A slice is often named like another patient's mask."""
-    return scan.name_without_series if isinstance(scan, DicomCase) else stem_of(Path(first_file(scan)).name)
-
-
-def _paired_by_name(root: Path, scans: Sequence[Case], predicted: Labels) -> Folder:
-    """Return the masks below `root` as a dataset, each with the images of the scan that has its name."""
+def _separate_masks(root: Path, scans: Sequence[Case], predicted: Labels) -> Folder:
+    """Return the masks below `root` as a dataset, each with the images of its scan."""
+    if not predicted and (declared := declared_dataset(root, scans)):
+        return declared
     files, _ = walk(root)
     files = [path for path in files if not (predicted and path.is_relative_to(root / PROBABILITIES))]
     masks = tuple(Case(str(path), {}, Volume(path)) for path in files if ending_of(path.name))
@@ -185,15 +181,12 @@ def _paired_by_name(root: Path, scans: Sequence[Case], predicted: Labels) -> Fol
         raise RefusedError(Reason.LABEL_MISSING, "has no mask", "expected NIfTI, NRRD, MetaImage, PNG or TIFF")
     # All masks count, because those of the given scans alone might lack the lesion and show only an organ.
     folder = masks_without_scans(root, masks, files, predicted)
-    by_name = defaultdict(list)
-    for mask in folder.cases:
-        for name in names_of_mask(Path(mask.name).relative_to(root)):
-            by_name[name].append(mask)
-    stems_of_scans = Counter(map(_short_name, scans))
+    by_path = {mask.files[0]: mask for mask in folder.cases}
+    series = {scan.name: scan.name_without_series for scan in scans if isinstance(scan, DicomCase)}
     paired = []
-    for scan in scans:
-        stem = _short_name(scan)
-        own = by_name[scan.name] or (by_name[stem] if stems_of_scans[stem] == 1 else [])
-        own = [mask for mask in own if has_folders_of(scan, Path(mask.name).relative_to(root))]
-        paired += [replace(mask, images=scan.images) for mask in own]
+    for scan in pair_separate_masks(root, list(by_path), scans, series, are_predicted=bool(predicted)):
+        assert scan.label is not None
+        mask = by_path[scan.label.path]
+        assert mask.label is not None
+        paired.append(replace(mask, images=scan.images, label=replace(mask.label, further=scan.label.further)))
     return replace(folder, cases=tuple(paired))

@@ -10,10 +10,8 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels
 from fedward_imaging.datasets.description import DESCRIPTION, find_description, read_description
 from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, without_label_word
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.legend.resolve import with_legend
-from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -63,25 +61,6 @@ def masks_without_scans(root: Path, masks: Sequence[Case], files: list[Path], kn
     declared = next((path for path in (root / DESCRIPTION, root.parent / DESCRIPTION) if path.is_file()), None)
     description = read_description(declared) if declared else find_description(root, [])
     return with_legend(replace(folder, labels=description.labels), description, files)
-
-
-def names_of_mask(path: Path) -> set[str]:
-    """Return the names that a mask's scan may have. `path` is relative to the folder of the masks."""
-    stems = {stem_of(path.name), stem_of("_".join(path.parts))}
-    return stems | set(map(without_label_word, stems))
-
-
-def has_folders_of(scan: Case, mask: Path) -> bool:
-    """Return whether a scan's path has the folders of a mask's relative path, which may name a patient and a visit.
-
-    They must come in the same order, as folders or at the start of the file's name.
-    """
-    named = [part for part in mask.parent.parts if part.lower() not in (*MASK_FOLDERS, "labelstr", "labelsts")]
-    for path in scan.image_files:
-        remaining = iter(path.absolute().parts)
-        if all(part in remaining for part in named) or f"{stem_of(path.name)}_".startswith("_".join([*named, ""])):
-            return True
-    return not named
 
 
 def with_masks(cases: Sequence[Case], segmented: Folder, lesion: str) -> list[Case]:

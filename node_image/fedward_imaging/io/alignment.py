@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -85,8 +86,30 @@ def _fit(
     return values if values.shape[:3] == shape and coincide(own, target, shape) else None
 
 
+def restore_cropped(mask: ImageFile, grid: Grid) -> ImageFile:
+    """Return a label map that was cropped from a scan's `grid` on the whole of that grid, and any other as it is."""
+    if mask.is_raster or grid.is_picture or not (mask.has_position and grid.has_position):
+        return mask
+    turned, _ = turn_like(mask.values, mask.grid.affine, grid.affine)
+    spare = np.subtract(grid.shape, turned.shape[:3])
+    if not spare.any() or (spare < 0).any():
+        # A mask of the scan's size in another place has a wrong header, and a larger one belongs to another scan.
+        return mask
+    if 1 in mask.grid.shape and np.count_nonzero(spare) == 1:
+        # A whole slice is an incomplete export, and no box around a lesion.
+        return mask
+    if coincide(mask.grid.affine, grid.affine, mask.grid.shape):
+        # An array that was cut and saved with the scan's affine has lost its offset.
+        return mask
+    if not mask.values.any():
+        # Nothing was drawn that it could have been cropped to.
+        return mask
+    values = _uncrop(mask, grid)
+    return mask if values is None else replace(mask, values=values, grid=grid)
+
+
 def _uncrop(file: ImageFile, grid: Grid) -> NDArray[Any] | None:
-    """Return a segmentation that 3D Slicer has cropped or padded, restored to the full `grid`.
+    """Return a mask that was cropped or padded, restored to the full `grid`.
 
     The result is None if its voxels do not coincide with the grid's, or if anything is drawn outside the grid.
     """

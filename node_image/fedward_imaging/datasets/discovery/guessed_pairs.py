@@ -106,6 +106,23 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     return CaseList(tuple(cases), pairing.channels, notices=notices, unused=tests)
 
 
+def pair_known_masks(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> list[Link]:
+    """Pair files by the rules of `guess_pairs`, if it is known which of them are scans and which are masks.
+
+    The result is empty where `guess_pairs` would ask for a description.
+    """
+    if any(_OF_LABEL_STUDIO.match(path.name) for path in masks):
+        return []
+    pairing = _best_pairing(root, scans, masks, description)
+    if not pairing.partners:
+        pairing = _best_pairing(root, scans, masks, description, only_loose_reading)
+        if not (pairing.partners and rivals.have_sizes_of_masks(pairing.links)):
+            return []
+    if _why_unclear(root, pairing, description) or rivals.mixed_masks(root, pairing.links):
+        return []
+    return pairing.links
+
+
 def _loose_pairing(root: Path, images: Sequence[Path], description: Description) -> _Pairing | None:
     """Pair masks that are not named after their scans, if a single reading pairs them all and the sizes agree."""
     pairing = _first_pairing(root, images, description, only_loose_reading)

@@ -13,9 +13,9 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Labels, Strays
 from fedward_imaging.datasets.voxels.decoding import Decoder, is_black_and_white
 from fedward_imaging.datasets.voxels.shades import distinct_values
-from fedward_imaging.io.alignment import align
+from fedward_imaging.io.alignment import align, restore_cropped
 from fedward_imaging.io.image_file import ImageFile, unreadable
-from fedward_imaging.io.reading import read_file
+from fedward_imaging.io.reading import read_file, read_grid
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -111,10 +111,14 @@ def _read_masks(case: Case, labels: Labels) -> LabelMap:
     wanted = [(name, volume) for name, volume in named if name] or named[:1]
     decoder = Decoder(None)
     canvas = None
+    # Each mask may be cropped to its own structure, so that they share only the grid of their scan.
+    grid = read_grid(case.image_files[0]) if case.images and not case.grid_channel else None
     for name, volume in wanted:
         file = decoder.read(volume)
-        canvas = canvas or _Canvas(file, labels)
         file = replace(file, values=decoder.decode(file, volume)[..., None])
+        if grid is not None and not (canvas and file.grid.lies_on(canvas.file.grid)):
+            file = restore_cropped(file, grid)
+        canvas = canvas or _Canvas(file, labels)
         if name:
             canvas.paint(name, align(file, canvas.file, ("a mask", "another mask"), decoder.findings)[..., 0])
     assert canvas is not None

@@ -24,7 +24,7 @@ from fedward_imaging.datasets.voxels.resampling import (
     resample_channel,
     resample_labels,
 )
-from fedward_imaging.io.alignment import align
+from fedward_imaging.io.alignment import align, restore_cropped
 from fedward_imaging.io.grids import Affine, Grid
 from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
 from fedward_imaging.io.reading import read_file, read_grid
@@ -197,10 +197,19 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
 def _aligned_labels(file: ImageFile, reference: ImageFile, case: Case, findings: set[NoticeCode]) -> NDArray[Any]:
     try:
         return align(file, reference, ("the mask", "its scan"), findings)[..., 0]
-    except RefusedError:
-        if not (case.grid_channel and can_resample(file, reference)):
+    except RefusedError as refused:
+        is_misplaced = has_wrong_header(file.grid, case.image_files)
+        restored = file if is_misplaced else restore_cropped(file, reference.grid)
+        if restored is not file:
+            return restored.values[..., 0]
+        if not can_resample(file, reference):
             raise
-    if has_wrong_header(file.grid, case.image_files):
+        if not case.grid_channel:
+            has_copied_header = np.allclose(file.grid.affine, reference.grid.affine)
+            if is_misplaced or has_copied_header:
+                raise  # resampling would trust a position that is probably wrong
+            raise RefusedError(refused.reason, refused.cause, f"{refused.remedy}. {_RESAMPLE}") from None
+    if is_misplaced:
         cause = "the mask has the shape of a channel but another position, so its header is probably wrong"
         remedy = "copy that channel's affine if they fit voxel by voxel, else resample the mask onto it"
         raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
