@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from fedward_cli.commands.options import Lesion
 from fedward_cli.commands.terminal import progress_bar
 from fedward_cli.errors import FAILED, InputError
 from fedward_imaging.progress import phase, steps_as_phases
@@ -110,6 +111,7 @@ def check(
     patient_pattern: PatientPattern = None,
     threads: Threads = 2,
     targets: Targets = None,
+    lesion: Lesion = None,
 ) -> None:
     """Show what a dataset holds, what is wrong with it, and what to do. Exits with 1 if a case cannot be used."""
     from fedward_cli.data.check import check_folders
@@ -120,8 +122,10 @@ def check(
 
     if html and (html.suffix.lower() not in (".html", ".htm") or html.is_dir() or not html.parent.is_dir()):
         raise InputError(f"--html {html}: name a file that ends in .html, in a folder that exists")
+    if lesion is not None and not targets:
+        raise InputError("--lesion needs the column of classes; add it, as in --target diagnosis")
     with progress_bar():
-        section = data_section(layout, patient_pattern)
+        section = data_section(layout, patient_pattern, lesion)
         report = check_folders(folders, section, threads, targets=wanted_targets(targets or ()))
     typer.echo(report.json() if as_json else check_text(report))
     if html:

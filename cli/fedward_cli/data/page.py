@@ -82,10 +82,14 @@ def _cases(
     """
     folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).folder
     cases = {case.name: case for case, _ in found.sides}
-    colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in folder.label_values}
+    drawn = [report.data.lesion] if report.data.lesion else list(folder.label_values)
+    colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in drawn}
     for name in _chosen(found, most):
         scan = read_case(folder, cases[name], folder.channels)
         scan = replace(scan, legend=folder.in_own_spelling(scan.legend))
+        if lesion := cases[name].lesion:
+            values = frozenset().union(*(lesion.labels[label] for label in lesion.names))
+            scan = replace(scan, legend=dict.fromkeys(drawn, values))
         is_labelled = mask_of(scan, colours)
         level = fullest_slice(is_labelled, 2)
         clearest = clearest_view(scan.image[..., level], folder.channels, is_labelled[..., level])

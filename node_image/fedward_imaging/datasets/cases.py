@@ -353,6 +353,7 @@ class Checked(Generic[T]):
         is_flat: whether the scan is a 2D image.
         signature: the thumbnail by which near copies are found. It must not leave the site.
         mask_digest: a hash of a classified case's mask, which tells apart two lesions of one scan.
+        lesion_box: the start and the stop of the classified lesion along each axis; empty without a lesion.
     """
 
     case: Case
@@ -367,6 +368,7 @@ class Checked(Generic[T]):
     strays: Strays = field(default_factory=Strays)
     signature: bytes = field(default=b"", repr=False)
     mask_digest: str = ""
+    lesion_box: tuple[tuple[int, int], ...] = ()
 
     @property
     def content(self) -> tuple[str | None, str | None, str]:

@@ -13,7 +13,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TEST, TRAINING, VALIDATION, Folder, Notice
+from fedward_imaging.datasets.cases import (
+    LISTED_FORMATS,
+    PAIRS_FORMAT,
+    TEST,
+    TRAINING,
+    VALIDATION,
+    Folder,
+    Notice,
+    notice_about,
+)
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.refusals import setting
@@ -33,7 +42,7 @@ UNCHOSEN_FOLDS = Notice(
     NoticeCode.SPLIT_NOT_APPLIED,
     1,
     "the dataset has cross-validation folds, but chooses none, so they do not decide who validates",
-    'Set "validationFold" in dataset.json.',
+    'To validate on one of them, set "validationFold" in dataset.json. Leave it out if you use --folds.',
 )
 
 Splits = list[str | None]
@@ -92,6 +101,29 @@ def with_fault_as_notice(folder: Folder) -> Folder:
         NoticeCode.SPLIT_NOT_APPLIED, 1, f"the job keeps its split, but {cause}", f"For a new job, {remedy}."
     )
     return replace(folder, split_fault=None, notices=(*folder.notices, notice))
+
+
+def for_cross_validation(notices: Sequence[Notice], folder: Folder) -> list[Notice]:
+    """Return a dataset's warnings for a job with `data.fold`, which never tests the cases that a dataset holds out.
+
+    Advice to choose one of the dataset's own folds would take the patients of that fold out of the test.
+    """
+    kept = [each for each in notices if each != UNCHOSEN_FOLDS and not each.setting.startswith('"validationFold"')]
+    has_own_folds = len(kept) < len(notices)
+    held_out = [case.name for case in folder.cases if case.is_labelled and case.side in HELD_OUT]
+    ignoring = setting(_KEY, NO_SPLIT[0])
+    if has_own_folds:
+        message = "the dataset's own folds are not used, because a cross-validation draws its folds itself"
+        remedy = "Do not compare single folds with published results."
+        if not held_out:
+            # That line would also release a test set that must stay untouched.
+            remedy += f" To accept this, add {ignoring} to dataset.json."
+        kept.append(Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy))
+    if has_own_folds or any(case.side == VALIDATION for case in folder.cases):
+        message = "the dataset's own split holds out cases, which no fold tests"
+        remedy = f"If every patient may be trained on and tested in turn, add {ignoring} to dataset.json."
+        kept += notice_about(held_out, NoticeCode.CASES_LEFT_OUT, message, remedy)
+    return kept
 
 
 def _find(folder: Folder, description: Description, files: Sequence[Path]) -> list[Source]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
+from itertools import permutations
 from typing import Any
 
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder, Notice, notice_about
+from fedward_imaging.datasets.splits.declared import for_cross_validation
 from fedward_imaging.datasets.splits.patients import is_about_folders, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
 from fedward_imaging.datasets.splits.split import declared_splits, split_cases
@@ -21,8 +23,10 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
     """Return the warnings about a dataset whose cases have been checked. A code can occur more than once."""
     usable = [each for each in checked if each.is_usable]
     notices = [each for each in folder.notices if not (data.patient_pattern and is_about_folders(each))]
+    if data.fold:
+        notices = for_cross_validation(notices, folder)
     notices += reading_notices(folder, checked)
-    notices += _copy_notices(checked)
+    notices += _copy_notices(folder, checked, data)
     notices += set_aside_notices(folder)
     distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
     is_settled = folder.has_distinct_patients and not any(case.patient for case in distinct)
@@ -63,21 +67,44 @@ def _stray_notices(usable: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
     )
 
 
-def _copy_notices(checked: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
+def _copy_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:
+    # A study of lesions has a copy of the scan for each lesion, which only the masks tell apart.
+    of_lesions = "If each stands for another lesion of the scan, keep them, and classify with --target and --lesion."
+    reads_masks = folder.has_masks or bool(data.lesion)
     copies = notice_about(
         [each.case.name for each in checked if each.copy_of is not None],
         NoticeCode.CASES_REPEATED,
         "cases are copies of others, and are left out",
-        "Remove the copies.",
+        "Remove the copies." if reads_masks else f"{of_lesions} Otherwise remove the copies.",
     )
-    counts = Counter(each.image_digest for each in checked if each.is_usable)
-    relabelled = notice_about(
-        [each.case.name for each in checked if each.is_usable and counts[each.image_digest] > 1],
+    by_scan = defaultdict(list)
+    for each in checked:
+        if each.is_usable:
+            by_scan[each.image_digest].append(each)
+    repeated = [group for group in by_scan.values() if len(group) > 1]
+    if data.lesion:
+        return copies + notice_about(
+            sorted(name for group in repeated for name in _of_one_lesion(group)),
+            NoticeCode.CASES_REPEATED,
+            "cases mark the same place in the same scan, and count as one patient",
+            "If they show the same lesion, keep only the case with its current mask and class.",
+        )
+    return copies + notice_about(
+        sorted(each.case.name for group in repeated for each in group),
         NoticeCode.CASES_REPEATED,
         "cases have the same images but different labels, and count as one patient",
-        "Remove the cases whose labels are outdated.",
+        f"{of_lesions} Otherwise keep one case with all current labels.",
     )
-    return copies + relabelled
+
+
+def _of_one_lesion(cases: Sequence[Checked[Any]]) -> set[str]:
+    """Return the names of those cases of one scan of which one's lesion is centred within the box of another's."""
+    names = set()
+    for one, other in permutations((each for each in cases if each.lesion_box), 2):
+        centre = [(start + stop) / 2 for start, stop in one.lesion_box]
+        if all(start < place < stop for place, (start, stop) in zip(centre, other.lesion_box, strict=True)):
+            names |= {one.case.name, other.case.name}
+    return names
 
 
 def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:

@@ -147,6 +147,7 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
             strays=strays,
             signature=signature,
             mask_digest=_digest([scan.labels]) if case.lesion else "",
+            lesion_box=tuple((span.start, span.stop) for span in scan.lesion.box) if scan.lesion else (),
         )
     except RefusedError as problem:
         # A new error, because the traceback of this one holds the case's voxels.

@@ -35,6 +35,7 @@ class Facts:
     strays: Strays
     signature: bytes
     mask_digest: str = ""
+    lesion_box: tuple[tuple[int, int], ...] = ()
 
     @classmethod
     def of(cls, folder: Folder, checked: Checked[Any]) -> Facts:
