@@ -1,5 +1,6 @@
 """`fedward evaluate` at a hospital that has only a bundle and a plain folder of pictures and masks."""
 
+import csv
 import json
 
 import numpy as np
@@ -8,6 +9,7 @@ from PIL import Image
 from tests.e2e.lesion_pictures import draw
 from tests.process.in_process import fedward
 from tests.unit.cli import trained_models as models
+from tests.unit.cli.small_datasets import write, write_pairs
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import a_plan
 
@@ -52,8 +54,17 @@ def overall_dice(out):
     return score
 
 
+def scan_notes(out):
+    with (out / "run/trainers/east/cases.csv").open(encoding="utf-8-sig") as file:
+        header, *rows = csv.reader(file)
+    assert header[-1] == "scan_notes"
+    return {row[0]: row[-1] for row in rows}
+
+
 def test_the_score_is_that_of_the_predicted_masks_of_all_cases(bundle, east, tmp_path):
     out = tmp_path / "out"
+
+    write(east / "images/case0.png", np.full_like(draw(0)[0], 7))
 
     printed = fedward("evaluate", bundle, east, "--out", out)
 
@@ -64,6 +75,12 @@ def test_the_score_is_that_of_the_predicted_masks_of_all_cases(bundle, east, tmp
     assert expected > 0
     assert (score.split, score.cases, score.value) == ("external", 6, pytest.approx(expected, abs=1e-4))
     assert "NamesMatched" in printed
+    noted = scan_notes(out)
+    assert [case for case, note in noted.items() if note] == ["case0"]
+    assert next(row["note"] for row in models.table(tmp_path / "masks") if row["case"] == "case0").startswith(
+        noted["case0"]
+    )
+    assert read_result(out).sites[0].unsuitable_scans == {"ChannelConstant": 1}
     assert read_result(out).problems == ()
     assert "east, case 3" in (out / "report.html").read_text()
     assert "optimizer" not in (out / "model-card.md").read_text()
@@ -79,6 +96,44 @@ def test_scans_without_masks_are_refused_before_anything_starts(bundle, east, tm
     printed = fedward("evaluate", bundle, scans, "--out", tmp_path / "out", code=2)
     assert printed.count("DatasetFormatUnknown") == printed.count("fedward predict") == 1
     assert not (tmp_path / "out").exists()
+
+
+def test_regions_that_are_not_the_models_outputs_are_refused(bundle, east, tmp_path):
+    regions = "data.regions={lesion: [lesion], rim: [lesion]}"
+    assert "undrawn" in fedward("evaluate", bundle, east, "--set", regions, "--out", tmp_path / "out", code=2)
+
+
+def test_a_prediction_leaves_the_callers_torch_as_it_was(bundle, east, tmp_path, monkeypatch):
+    import torch
+
+    def settings():
+        flags = (cudnn.benchmark, cudnn.deterministic, cudnn.allow_tf32)
+        return torch.get_num_threads(), torch.get_deterministic_debug_mode(), flags, torch.get_rng_state().tolist()
+
+    cudnn = torch.backends.cudnn
+    monkeypatch.setattr(cudnn, "benchmark", True)
+    monkeypatch.setattr(cudnn, "allow_tf32", True)
+    before = settings()
+    api.predict(bundle, east / "images/case1.png", out=tmp_path / "out", quiet=True)
+    assert settings() == before
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("classification_server")
+@pytest.mark.parametrize("lesion", [None, "foreground"])
+def test_a_classifiers_evaluation_has_the_notes_of_its_prediction(tmp_path, lesion):
+    north = write_pairs(tmp_path / "north", count=12, classes=("benign", "malignant"))
+    east = write_pairs(tmp_path / "east", count=4, classes=("benign", "malignant"))
+    for number in range(4):
+        write(east / f"images/p{number}.png", (np.indices((24, 24))[0] // (number + 1) % 2 * 200).astype(np.uint8))
+    options = {"targets": ["diagnosis"], "lesion": lesion, "effort": "quick", "rounds": 2, "quiet": True}
+    run = api.run(sites={"north": north}, out=tmp_path / "run", **options)
+
+    tested = api.evaluate(run, east, out=tmp_path / "out", quiet=True)
+    predicted = api.predict(run, east / "images", masks=lesion and east / "masks", out=tmp_path / "classes", quiet=True)
+
+    assert scan_notes(tested.folder) == {each.case: ". ".join(each.notes) for each in predicted.scans}
+    assert "ScanUnlikeTraining" in [each.code for each in tested.result.findings]
 
 
 def test_no_patient_counts_twice(bundle, east):
@@ -101,7 +156,7 @@ def test_two_models_get_a_paired_difference(bundle, east, tmp_path, monkeypatch)
 def test_a_label_of_another_name_fails_until_it_is_repaired(bundle, east, tmp_path):
     command = ("evaluate", bundle, east, "--out", tmp_path / "out")
     (east / "dataset.json").write_text(json.dumps({"labels": {"liver": 1}}))
-    assert "liver" in fedward(*command, code=1)
+    assert "liver" in fedward(*command, code=2)
 
     (east / "dataset.json").write_text(json.dumps({"labels": {"lesion": 1}}))
     fedward(*command)

@@ -26,7 +26,7 @@ from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
 from fedward_cli.jobs.program_files import asks_for_cases
-from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.jobs.site_data import check_command, survey_sites
 from fedward_cli.records import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_imaging.training.pretrained import UnreachableError, find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
@@ -155,13 +155,14 @@ def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         if site in found.statistics:
             continue
         errors += (str(each) for each in found.findings if each.warning.sites == (site,))
-        errors.append(_explain_missing_statistics(site, folder, found.splits.get(site), min_cases[site]))
+        command = check_command(folder, job.job.spec.data)
+        errors.append(_explain_missing_statistics(site, command, found.splits.get(site), min_cases[site]))
     if errors:
         raise InputError(*errors)
     return found
 
 
-def _explain_missing_statistics(site: str, folder: Path, split: SplitSizes | None, min_cases: int) -> str:
+def _explain_missing_statistics(site: str, command: str, split: SplitSizes | None, min_cases: int) -> str:
     if split and split.patients < min_cases:
         return (
             f"{site} cannot take part, because it {describe_lack(min_cases - split.patients)} for its minCases of "
@@ -172,7 +173,7 @@ def _explain_missing_statistics(site: str, folder: Path, split: SplitSizes | Non
             f"{site} cannot train, because its training split {describe_lack(min_cases - split.training)} for its "
             f"minCases of {min_cases}; hold out fewer patients, or remove {site} from the job"
         )
-    return f"{site} has no usable data; for details run: fedward data check {folder}"
+    return f"{site} has no usable data; for details run: {command}"
 
 
 def _is_automatic(job: JobFile) -> bool:

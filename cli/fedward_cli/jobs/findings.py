@@ -50,10 +50,15 @@ class DataFinding:
         return f"{where}{warning.code}: {warning.message}{cases}{remedy}"
 
 
-def of_notices(site: str, notices: Sequence[Notice], *, are_skipped: bool = False) -> Iterator[DataFinding]:
-    """Convert a site's notices, and keep what can name its patients apart from the warning that is passed on."""
+def of_notices(
+    site: str, notices: Sequence[Notice], *, are_skipped: bool = False, small_groups: Sequence[str] = ()
+) -> Iterator[DataFinding]:
+    """Convert a site's notices, and keep what can name its patients apart from the warning that is passed on.
+
+    A warning whose code is among `small_groups` gets no number of cases, because that would describe too few patients.
+    """
     for notice in notices:
-        count = len(notice.cases)
+        count = 0 if notice.code in small_groups else len(notice.cases)
         message = _with_count(notice.message, count, are_skipped=are_skipped)
         warning = DataWarning(
             code=notice.code,

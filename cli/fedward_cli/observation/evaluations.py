@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fedward_cli.observation.observe import History
 from fedward_cli.records import SPLITS, SiteResult, Split
 from fedward_cli.records.combined_evaluation import SiteEvaluation
-from fedward_cli.records.findings import TEST_MISSING
+from fedward_cli.records.findings import TEST_EMPTY, TEST_MISSING
 from fedward_cli.records.metrics import means, split_name
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
@@ -108,7 +108,7 @@ def departures(history: History) -> Iterator[str]:
 
 
 def _causes_of_empty_test(plan: Plan) -> str:
-    causes = "there is no test patient, or fewer than minCases"
+    causes = TEST_EMPTY
     if plan.evaluation.noise:
         causes += ", or the patientBudget is spent"
     if not plan.model.is_built_in:

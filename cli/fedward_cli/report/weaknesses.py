@@ -21,7 +21,10 @@ _WEAK_AUC = 0.8
 """The validation AUC below which another network is suggested."""
 _NOTABLE_SHARE = 0.25
 """The share of the scored structures that must be predicted too large, or in too many pieces, to cause a finding."""
-_COMPARE_DATA = "Compare the channels and labels of these cases with those of the training (fedward data check)."
+_COMPARE_DATA = (
+    "Read the notes on these cases in the site's cases.csv, "
+    "and compare their labels with the training's (fedward data check)."
+)
 _KEEP_TEST = "Choose settings by the validation cases; tuning by the test makes its scores optimistic."
 _PREDICTED = " of the structures are predicted "
 _CROP_SHARE = "training.foregroundFraction"

@@ -32,6 +32,10 @@ class ExplainedError(RefusedError):
         return f"{self.site_cause}; {self.site_remedy}" if self.site_remedy else self.site_cause
 
 
+class OnlyClassesError(ExplainedError):
+    """A folder is opened for a segmentation, but has classes instead of masks."""
+
+
 @dataclass(frozen=True, slots=True)
 class OfferedDescription:
     """One way to read a folder, with the fields of dataset.json that describe it.

@@ -76,3 +76,10 @@ def noisy_of(report):
 
 def subgroups_of(report):
     return {each.value: each for each in Summaries.read(report.summaries).subgroups}
+
+
+def as_external(site):
+    """Make all sites of the job external."""
+    evaluation = site.plan.evaluation.model_copy(update={"external_sites": site.plan.sites})
+    rounds = site.plan.rounds.model_copy(update={"count": 0})
+    site.plan = site.plan.model_copy(update={"evaluation": evaluation, "rounds": rounds})

@@ -6,9 +6,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from fedward_cli.records import DataWarning, Finding, read_warnings
-from fedward_cli.records.findings import LABELS_CONTRADICTED
+from fedward_cli.records.findings import LABELS_CONTRADICTED, TEST_EMPTY
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
+from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.weaknesses import POOR_MODEL
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
@@ -58,10 +59,26 @@ def warnings_of_runs(
             settled.update((*WARNINGS, LABELS_CONTRADICTED))
             settled.update(CAUSES)  # other sites' scans are expected to be unlike those of a site alone
         for finding in findings_of(run.result, run.folder):
+            if run.fold is not None and TEST_EMPTY in finding.message and _is_tested_in_other_folds(run, runs):
+                continue
             if finding.severity != "note" and finding.code not in settled:
                 own = tuple(site for site in finding.sites if sites is None or site in sites)
                 _add(causes, finding.model_copy(update={"sites": own}), run)
     yield from map(_text, causes)
+
+
+def _is_tested_in_other_folds(run: Trained, runs: Sequence[Trained]) -> bool:
+    """Return whether the sites without a test score in this fold have all of their test patients in other folds."""
+    unscored = {site.name for site in run.result.sites} - _tested_sites(run)
+    if any(case.site in unscored for case in held_out_cases(run.folder, run.result).values()):
+        # The fold has tested patients there, and their scores were withheld.
+        return False
+    folds = [each for each in runs if (each.variant, each.result.seed) == (run.variant, run.result.seed)]
+    return not unscored.difference(*map(_tested_sites, folds))
+
+
+def _tested_sites(run: Trained) -> set[str]:
+    return {score.site for score in run.result.scores if score.split != "validation"}
 
 
 def _add(causes: list[_Cause], finding: Finding, run: Trained) -> None:

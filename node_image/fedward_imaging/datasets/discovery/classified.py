@@ -42,7 +42,13 @@ from fedward_imaging.datasets.discovery.unlabelled import (
 )
 from fedward_imaging.datasets.files import count_kinds, walk
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError, descriptions_for, setting
+from fedward_imaging.datasets.refusals import (
+    ExplainedError,
+    OnlyClassesError,
+    UndescribedError,
+    descriptions_for,
+    setting,
+)
 from fedward_imaging.datasets.splits.proposals import resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.tables.label_table import TABLE
@@ -172,7 +178,7 @@ def find_segmented(root: Path, layout: str) -> Folder:
     # The names of a table's columns stay at the site.
     remedy = f"{advice} {'COLUMN' if classified.table else FOLDER_TARGET}"
     site_remedy = f"{advice} {shlex.quote(classified.targets[0])}"
-    raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, site_remedy)
+    raise OnlyClassesError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, site_remedy)
 
 
 def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
@@ -350,9 +356,15 @@ def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Ca
         foreign = [case.name for case in given if class_name(case.classes[target]) not in known]
         if given and len(foreign) == len(given):
             detail = f'no case has one of the job\'s classes of "{target}": {", ".join(wanted[target])}'
-            raise RefusedError(Reason.LABEL_CONVENTION, detail, "use these names at every site")
+            remedy = (
+                'use these names at every site, or map the cells of a table to them with "cellValues" in dataset.json'
+            )
+            raise RefusedError(Reason.LABEL_CONVENTION, detail, remedy)
         message = f'cases have a class of "{target}" that the job does not name, which counts as unknown'
-        remedy = "Correct its spelling, or add the class to data.targets."
+        remedy = (
+            'If it is another name for a class of the job, rename it, or map it with "cellValues" in dataset.json. '
+            "To train on it, add it to data.targets."
+        )
         notices += notice_about(foreign, NoticeCode.CLASS_NOT_IN_JOB, message, remedy)
     notices += notice_about(
         [case.name for case in cases if not case.classes],

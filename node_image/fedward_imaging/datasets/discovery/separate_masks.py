@@ -95,10 +95,14 @@ def _as_in_a_dataset(root: Path, masks: Sequence[Path], scans: Sequence[Case]) -
     files = {file for scan in scans for file in scan.image_files}
     # The neighbours count too, so that a scan gets the same mask alone as with its whole folder.
     folders = {file.parent for file in files}
+    subfolders = {mask.parent.name for mask in masks if mask.parent != root}
+    for parent in {folder.parent for folder in folders if folder.name in subfolders}:
+        # Where each patient has a folder, the neighbours are in those of the other patients.
+        folders.update(parent / name for name in subfolders)
     for folder in folders:
         with suppress(OSError):
             neighbours = image_files(sorted(folder.glob("[!.]*")))
-            files.update(file for file in neighbours if not is_label_file(file))
+            files.update(file for file in neighbours if not (is_label_file(file) or file.is_relative_to(root)))
     common = Path(os.path.commonpath([root, *folders]))
     fullest = max(scans, key=lambda scan: len(scan.image_files))
     channels = dict(enumerate(fullest.images)) if len(fullest.image_files) > 1 else {}

@@ -75,11 +75,21 @@ def read_listings(path: Path, name: Path, split_column: str = "") -> list[Listin
         UnreadableError: the file cannot be read.
     """
     if path.name == DESCRIPTION:
-        other_fields = own_keys() | {"patients", "labels", "targets", "modality", "channel_names"}
-        blocks = [block for block in read_blocks(path) if other_fields.isdisjoint(block.keys[:1])]
+        blocks = list(_blocks_of_description(path))
     else:
         blocks = read_blocks(path, None if split_of(name.name) or split_column else _CLUE)
     return [listing for block in blocks if block.rows for listing in _listings(path, name, block, split_column)]
+
+
+def _blocks_of_description(path: Path) -> Iterator[Block]:
+    """Yield the blocks of a dataset.json without its settings, of which "validationFold" would look like a split."""
+    settings = own_keys() | {"patients", "labels", "targets", "modality", "channel_names"}
+    for block in read_blocks(path):
+        if not block.keys:
+            # A document without any list is one table of its keys and their values.
+            yield replace(block, rows=[row for row in block.rows if settings.isdisjoint(row[:1])])
+        elif block.keys[0] not in settings:
+            yield block
 
 
 def table_of(path: Path, block: Block) -> Listing:

@@ -9,7 +9,16 @@ from dataclasses import replace
 
 import pytest
 from google.protobuf.descriptor import FieldDescriptor
-from tests.unit.node.scoring import classified, divided_job, grouped, new_job, released, segmented, trainers_evaluation
+from tests.unit.node.scoring import (
+    as_external,
+    classified,
+    divided_job,
+    grouped,
+    new_job,
+    released,
+    segmented,
+    trainers_evaluation,
+)
 
 import fedward
 from fedward_node.gateway.limits.disclosure import RULES, Rule
@@ -240,6 +249,12 @@ async def through_tests(site):
     sent = trainers_evaluation(site, fedward.Scores(replace(grades.single, thresholds={"0": None})), test=True)
     sent.summaries.gains["accuracy"].CopyFrom(filled(pb.Moments()))
     sent.summaries.label_check.CopyFrom(filled(pb.LabelCheck(cause="LabelsSwapped")))
+    yield await released(site, sent)
+
+    new_job(site, classifies=False)
+    as_external(site)
+    sent = trainers_evaluation(site, segmented([0.2, 0.9]), test=True)
+    sent.summaries.unsuitable_scans["GeometryMissing"] = 2
     yield await released(site, sent)
 
 
