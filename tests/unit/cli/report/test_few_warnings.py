@@ -17,7 +17,8 @@ from fedward_cli.jobs.findings import in_brief
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
-from fedward_cli.records import WARNINGS, DataWarning, Mean, Problem, Warnings, read_result, write_record
+from fedward_cli.records import WARNINGS, DataWarning, Mean, Problem, Score, Warnings, read_result, write_record
+from fedward_cli.records.findings import TEST_EMPTY
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
@@ -165,3 +166,16 @@ def test_a_comparison_does_not_blame_the_program_for_a_missing_test(tmp_path):
     result = runs.result(problems=(missing,))
     (warning,) = PairedScores([Trained("federated", runs.write(tmp_path, result), result)], "federated").warnings
     assert warning.endswith("to make the test up.")
+
+
+@pytest.mark.parametrize(("in_second_fold", "warns"), [(("north", "south"), False), (("north",), True)])
+def test_a_site_that_another_fold_tests_is_not_called_left_out(tmp_path, in_second_fold, warns):
+    left_out = Problem.of("NotEvaluated", f"the test leaves out south: {TEST_EMPTY}")
+    folds = []
+    for number, tested in enumerate([("north",), in_second_fold], 1):
+        scores = [Score(split="test", site=site, metric="dice", value=0.8) for site in ("", *tested)]
+        problems = [] if "south" in tested else [left_out]
+        result = runs.result(sites=runs.site_results(("north", "south"), 6), scores=scores, problems=problems)
+        folds.append(Trained("federated", runs.write(tmp_path / str(number), result), result, fold=number))
+
+    assert any("leaves out south" in line for line in warnings_of_runs(folds)) == warns
