@@ -144,7 +144,8 @@ def test_hounsfield_units_need_both_the_name_and_the_values(tmp_path, channel, c
     ],
 )
 def test_one_odd_case_is_found_and_does_not_move_the_window(tmp_path, odd, codes):
-    found = survey(site(site(tmp_path), ["case_9"], **odd))
+    usual = {"spacing": (1, 1, 1.25)}  # 1 mm at the origin would be a header without geometry
+    found = survey(site(site(tmp_path, **usual), ["case_9"], **usual | odd))
     assert [(notice.code, notice.cases) for notice in found.notices] == [(code, ("case_9",)) for code in codes]
     assert found.statistics.channels[0].upper < 170
 
