@@ -87,6 +87,7 @@ nav:
       - Alerts: reference/alerts.md
       - Prometheus metrics: reference/metrics.md
       - The project:
+          - Advisories: reference/advisories.md
           - Changelog: reference/changelog.md
           - Contributing: project/contributing.md
           - Tests: project/tests.md

@@ -40,7 +40,7 @@ _MERGED = {
     "how-to/share-a-hub": "how-to/hub-admin",
     "how-to/simulate-hospitals": "how-to/compare",
     "how-to/some-slices": "how-to/labels",
-    "how-to/upgrading-older-releases": "reference/changelog",
+    "how-to/upgrading-older-releases": "how-to/upgrading",
     "how-to/withdrawal": "how-to/approving",
     "how-to/wrong-labels": "how-to/poor-score",
     "labels": "how-to/classification",

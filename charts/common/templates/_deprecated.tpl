@@ -1,5 +1,5 @@
 {{/*
-The deprecated values, all in this file. CHANGELOG.md lists them. Unless noted, a template takes the chart's context.
+The deprecated values, all in this file. The upgrade guide lists them. Unless noted, a template takes the chart's context.
 */}}
 
 {{/* Copies deprecated values to their successors in .Values. Each template file that reads one includes this first. */}}
