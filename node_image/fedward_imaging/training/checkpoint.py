@@ -25,12 +25,15 @@ class Checkpoint:
     Args:
         path: the file.
         key: identifies job, round and model.
+        last_key: the key with which this process has last used the file. If it differs, the file is not even read.
     """
 
-    def __init__(self, path: Path, key: str) -> None:
+    def __init__(self, path: Path, key: str, last_key: str | None = None) -> None:
         self._path = path
         self._writing: Future[None] | None = None
         self.state: dict[str, Any] = {"key": key}
+        if last_key not in (None, key):
+            return
         try:
             state = torch.load(path, map_location="cpu", weights_only=True, mmap=True)
             if state["key"] == key:

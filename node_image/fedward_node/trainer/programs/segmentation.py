@@ -116,6 +116,7 @@ def main() -> None:
     validates = bool(plan.data.validation_fraction or cases.validation)
     validation = ValidationCases(cases.listed, plan, job.min_cases, drawn_regions)
     known: Callable[[str], KnownCases] = lru_cache(_REMEMBERED_MODELS)(lambda _digest: {})
+    last_key = None
     for task in in_turns(federation, partial(vacate_gpu, network)):
         task.load(network)
         repair_variances(network)
@@ -128,7 +129,9 @@ def main() -> None:
             task.submit_test(within_max_metrics(groups.add_to(scores), plan))
             continue
         digest = _digest(network)
-        checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {digest}")
+        key = f"{plan.digest().hex()} {task.round} {digest}"
+        checkpoint = Checkpoint(job.state / "round.pt", key, last_key)
+        last_key = key
         metrics = _saved_metrics(checkpoint) if task.trains else None
         if task.evaluates and validates and metrics is None:
             scored = validation.cases(task)
