@@ -9,9 +9,11 @@ from fedward_cli.records import SPLITS, SiteResult, Split
 from fedward_cli.records.combined_evaluation import SiteEvaluation
 from fedward_cli.records.findings import TEST_EMPTY, TEST_MISSING
 from fedward_cli.records.metrics import means, split_name
+from fedward_cli.records.overall_figures import has_overall_figure, mixes_definitions, selective_sites
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.clinical import LESION_DEFINITION, OF_LESIONS, clinical_measure
 from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.overall import WITHHELD
@@ -69,9 +71,57 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     if lacking := _lacking(paired, regions, "paired scores"):
         yield f"some comparisons with training alone leave out {lacking}"
     for split, sites in found.items():
-        if lacking := _lacking(_averaged(sites), regions, "finite value"):
-            yield f"some means ({split}) leave out {lacking}"
+        yield from _incomplete_means(split, sites, regions)
         yield from _hidden_by_noise(split, sites) if plan.evaluation.noise else _unpooled(split, sites)
+    if not plan.model.is_built_in and _may_be_selected(found, has_unscored_sites=bool(unscored)):
+        yield Advice(
+            "a mean that leaves out a site can be biased, because a program's scores of 0 or 1 do not count towards "
+            "minCases, so a site can withhold its score where the model fails",
+            "quote each site's own score, or hold out more patients",
+        )
+
+
+def _incomplete_means(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[str]:
+    if regions:
+        yield from _without_overall_figure(split, sites)
+    if lacking := _lacking(_averaged(sites, regions), regions, "finite value"):
+        yield f"some means ({split}) leave out {lacking}"
+
+
+def _without_overall_figure(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
+    """Yield the reasons why scores of a built-in segmentation are given only for single sites."""
+    names = sorted({name for site in sites.values() for name in site.scored})
+    if withheld := [name for name in names if selective_sites(name, sites)]:
+        silent = sorted({site for name in withheld for site in selective_sites(name, sites)})
+        yield (
+            f"there is no overall {_listed(withheld)} ({split}): whether {_listed(silent)} released a score may "
+            "depend on the model's results, so the mean of the other sites could be biased"
+        )
+    if any(mixes_definitions(name, sites) for name in names):
+        others = [name for name, site in sites.items() if _has_other_definition(site)]
+        yield Advice(
+            f"the lesion-wise scores ({split}) have no overall figure, because those of {_listed(others)} use "
+            "another definition of a lesion",
+            "let all sites run the same version of Fedward, and evaluate the model again",
+        )
+
+
+def _has_other_definition(site: SiteEvaluation) -> bool:
+    has_lesions = any(clinical_measure(name) in OF_LESIONS for name in site.scored)
+    return has_lesions and site.summaries.lesion_definition != LESION_DEFINITION
+
+
+def _may_be_selected(found: Evaluations, *, has_unscored_sites: bool) -> bool:
+    """Return whether a site lacks a score that the program reports case by case at another site."""
+    for split, sites in found.items():
+        if any(site.summaries.histograms for site in sites.values()):
+            continue  # the labels decide about a classifier's scores
+        per_case = {name for site in sites.values() for name in site.summaries.moments}
+        if per_case and split == "validation" and has_unscored_sites:
+            return True
+        if any(per_case - site.metrics.keys() for site in sites.values()):
+            return True
+    return False
 
 
 def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
@@ -129,7 +179,7 @@ def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Itera
         yield Advice(f"the noise hides {_listed(hidden)} ({split}), because the patients are too few", remedy)
 
 
-def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
+def _averaged(sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> dict[str, set[str]]:
     """Return, by site, the names of the metrics that the site contributes to means over all sites.
 
     The AUC is left out if it is pooled from histograms, because a site then contributes without an AUC of its own.
@@ -138,11 +188,10 @@ def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
     if with_noise := {name: set(site.summaries.noisy.means) for name, site in sites.items() if site.summaries.noisy}:
         return with_noise
     pooled = {AUC} if any(site.summaries.histograms for site in sites.values()) else set()
-    return {
-        name: {metric for metric, mean in site.metrics.items() if mean.count} - pooled
-        for name, site in sites.items()
-        if site.metrics
-    }
+    averaged = {metric for site in sites.values() for metric in site.scored} - pooled
+    if regions:
+        averaged = {metric for metric in averaged if has_overall_figure(metric, sites)}
+    return {name: site.scored & averaged for name, site in sites.items() if site.metrics}
 
 
 def _lacking(metrics: Mapping[str, Collection[str]], regions: Sequence[str], what: str) -> str:

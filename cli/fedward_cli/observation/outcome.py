@@ -36,6 +36,7 @@ from fedward_cli.records import (
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.rounds import pooled_aucs
+from fedward_cli.records.scores import with_clinical_scores_last
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.advice import Advice
@@ -101,6 +102,8 @@ def result_of(
         CombinedEvaluation(split, by_name, regions, decision_rule) for split, by_name in evaluations.items()
     ]
     scores = tuple(score for scored in scored_splits for score in scored.scores())
+    if regions:
+        scores = with_clinical_scores_last(scores)
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
     if thresholds and scores:
         metrics = _with_delivered_accuracy(metrics, scores)

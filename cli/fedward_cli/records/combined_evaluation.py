@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict
 from functools import partial
+from statistics import fmean
 from typing import Any
 
 from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY
 from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes, with_derived
 from fedward_cli.records.files import LARGEST
-from fedward_cli.records.metrics import OF_SITES, Metrics, split_name
+from fedward_cli.records.metrics import OF_SITES, split_name
+from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.result import Classification
 from fedward_cli.records.scores import (
     CALIBRATION_INTERCEPT,
@@ -22,7 +24,9 @@ from fedward_cli.records.scores import (
     Score,
     Split,
 )
+from fedward_cli.records.site_evaluation import SiteEvaluation as SiteEvaluation
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
+from fedward_protocol.scores.clinical import OF_LESIONS, clinical_measure
 from fedward_protocol.scores.estimates import heterogeneity, noisy, roc
 from fedward_protocol.scores.estimates.calibration import calibration_coefficient
 from fedward_protocol.scores.estimates.histograms import Histogram
@@ -30,23 +34,6 @@ from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_int
 from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve, curve_error, decision_errors
 from fedward_protocol.scores.known_metrics import known_metric
 from fedward_protocol.scores.overall import mean_of_sites
-from fedward_protocol.scores.summaries import Summaries
-
-
-@dataclass(frozen=True, slots=True)
-class SiteEvaluation:
-    """The metrics that a site sent for one split, with the sums and histograms for intervals and a pooled AUC.
-
-    `states_cases` is whether the site reported its number of cases. If it did not, a count of 1 may be a placeholder.
-    """
-
-    metrics: Metrics
-    summaries: Summaries = field(default_factory=Summaries)
-    states_cases: bool = False
-
-    def has_mean(self, name: str) -> bool:
-        """Return whether the site released this metric for at least one case."""
-        return name in self.metrics and self.metrics[name].count > 0
 
 
 class CombinedEvaluation:
@@ -83,7 +70,9 @@ class CombinedEvaluation:
         """Return how much each class's AUC, and each mean, differs between the sites."""
         found = {(AUC, self._label(name)): heterogeneity.of_aucs(each) for name, each in self._classes.items()}
         for name in sorted(self._reported - {AUC, ACCURACY} if self._decision_rule else self._reported):
-            parts = [part for part in self._sites.values() if part.has_mean(name)]
+            if not self._has_overall_figure(name):
+                continue
+            parts = [part for part in self._sites.values() if part.has_score(name)]
             moments = [part.summaries.moments.get(name, Moments()) for part in parts]
             if all(map(_is_usable, moments)) and self._is_comparable(name, parts):
                 found.setdefault(split_name(name, self._regions), heterogeneity.of_means(moments))
@@ -92,6 +81,9 @@ class CombinedEvaluation:
             for (metric, label), each in found.items()
             if each and each.q <= LARGEST
         ]
+
+    def _has_overall_figure(self, name: str) -> bool:
+        return not self._regions or has_overall_figure(name, self._sites)
 
     def _is_comparable(self, name: str, sites: Sequence[SiteEvaluation]) -> bool:
         """Return whether a metric can be compared between sites. A mean over different sets of regions cannot."""
@@ -149,7 +141,9 @@ class CombinedEvaluation:
         if self._noisy:
             return self._noisy_scores(site, parts)
         found = list(self._classification(site, parts))
-        names = {name for part in parts for name, mean in part.metrics.items() if mean.count}
+        names = {name for part in parts for name in part.scored}
+        if not site:
+            names = set(filter(self._has_overall_figure, names))
         names -= {score.metric for score in found}
         if not all(self._has_counted_at_thresholds(part) for part in parts if ACCURACY in part.metrics):
             names.discard(ACCURACY)
@@ -190,9 +184,13 @@ class CombinedEvaluation:
 
     def _mean(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
         metric, label = split_name(name, self._regions)
-        lacking = () if site else tuple(each for each, part in self._sites.items() if not part.has_mean(name))
+        lacking = () if site else tuple(each for each, part in self._sites.items() if not part.has_score(name))
         scored = partial(self._score, site, label=label, mean_without=lacking)
-        parts = [part for part in parts if part.has_mean(name)]
+        parts = [part for part in parts if part.has_score(name)]
+        if self._regions and clinical_measure(name) in OF_LESIONS:
+            scored = partial(scored, lesion_definition=parts[0].summaries.lesion_definition or None)
+        if any(name in part.summaries.rounded for part in parts):
+            return scored(metric, **_with_rounded_sums(name, parts))
         moments = [part.summaries.moments.get(name, Moments()) for part in parts]
         if all(_is_usable(each) for each in moments):
             total = sum(moments, Moments())
@@ -280,6 +278,29 @@ class CombinedEvaluation:
         if (fields["cases"] or 0) >= 2**64:  # trainers choose their counts
             fields["cases"] = None
         return Score(split=self._split, site=site, metric=metric, label=label, **fields)
+
+
+def _with_rounded_sums(name: str, parts: Sequence[SiteEvaluation]) -> dict[str, Any]:
+    """Return the fields of a mean for which some sites sent a rounded sum. It has an error bound, but no interval."""
+    means: list[float] = []
+    errors: list[float] = []
+    patients: list[int] = []
+    cases = 0
+    for part in parts:
+        rounded = part.summaries.rounded.get(name)
+        sums = rounded or part.summaries.moments.get(name, Moments())
+        if sums.patients and abs(sums.sum) <= LARGEST:
+            means.append(sums.sum / sums.patients)
+        else:
+            means.append(part.metrics[name].sum / part.metrics[name].count)
+        errors.append(rounded.largest_error / rounded.patients if rounded else 0.0)
+        patients.append(sums.patients)
+        cases += sums.cases
+    if not all(patients):
+        # A site has not released its number of patients.
+        return {"statistic": "mean of sites", "value": fmean(means), "error_bound": fmean(errors), "cases": None}
+    error = fmean(errors, patients)
+    return {"value": fmean(means, patients), "error_bound": error, "patients": sum(patients), "cases": cases}
 
 
 def _is_usable(moments: Moments) -> bool:

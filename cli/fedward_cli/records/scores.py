@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
 from fedward_cli.records.files import Amount, Count, Record, Value
+from fedward_protocol.scores.clinical import CLINICAL
 
 Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")
@@ -44,10 +46,18 @@ class Score(Record):
     error_bound: Amount | None = None
     """The largest possible error of a proportion, such as a sensitivity, that had to be estimated from histograms.
 
-    This is the case if the sites did not count their predictions at the final decision threshold.
+    This is the case if the sites did not count their predictions at the final decision threshold. A segmentation's
+    clinical score has a bound if a site sent only a rounded sum.
     """
     mean_without: tuple[str, ...] = ()
     """The sites that are missing from this mean: they evaluated the split, but did not send this score."""
+    lesion_definition: Count | None = None
+    """The `LESION_DEFINITION` of a lesion-wise score; None for that of version 0.9, and for all other scores."""
+
+
+def with_clinical_scores_last(scores: Iterable[Score]) -> tuple[Score, ...]:
+    """Order a segmentation's scores. Programs read them by position, so the rows of a later release come last."""
+    return tuple(sorted(scores, key=lambda score: score.metric in CLINICAL))
 
 
 class ScoreOfCases(Score):

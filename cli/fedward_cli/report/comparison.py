@@ -29,6 +29,7 @@ from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.files import write_file
 from fedward_protocol.plan.effects import SplitEffect, fields_where
+from fedward_protocol.scores.clinical import OF_LESIONS
 
 _LONGEST_SETTING = 48
 _SPLIT_SEED = "data.splitSeed"
@@ -251,8 +252,11 @@ def short_names(paths: Sequence[Path]) -> list[str]:
 
 
 def _row_name(score: Score, split: SplitScores) -> str:
+    name = split.name(score.metric)
+    if score.metric in split.clinical and score.metric in OF_LESIONS and score.lesion_definition is None:
+        name += ", as defined in version 0.9"
     is_unmarked = score.statistic.startswith("mean of") and not score.metric.endswith(OF_SITES)
-    return split.name(score.metric) + (f", {score.statistic}" if is_unmarked else "")
+    return name + (f", {score.statistic}" if is_unmarked else "")
 
 
 def _cases(scores: SplitScores) -> frozenset[tuple[str, int]]:

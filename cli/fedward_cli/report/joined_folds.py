@@ -8,6 +8,7 @@ from fedward_cli.folders.fold_tests import read_fold_test
 from fedward_cli.records import Score, read_configuration
 from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
 from fedward_cli.records.metrics import means
+from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.report import wording
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition
@@ -62,6 +63,11 @@ class JoinedFolds:
                 f"warning: The cross-validation lacks scores of {listed(withheld)}, so it may not cover every patient. "
                 "Take fewer folds if a fold has fewer patients of a class than minCases."
             )
+        if self._result.regions and (unjoined := self._without_overall_figure()):
+            yield (
+                f"The folds have no joint {listed(unjoined)}. A site withheld that score in a fold, so the mean of the "
+                "others could be biased, or the folds use different definitions of a lesion."
+            )
         if fields := self._differing_settings():
             yield f"warning: The folds differ in {listed(fields)}, so the joined scores are not those of one method."
         if not self._partition.cases:
@@ -76,6 +82,10 @@ class JoinedFolds:
         for score in CombinedEvaluation("test", parts, self._result.regions, rule).scores():
             if not score.site:
                 yield score.model_copy(update={"site": site})
+
+    def _without_overall_figure(self) -> list[str]:
+        released = {name for part in self._parts.values() for name in part.scored}
+        return sorted(name for name in released if not has_overall_figure(name, self._parts))
 
     def _is_whole(self, part: SiteEvaluation) -> bool:
         """Return whether a site has released the main scores of a fold, and for a classifier those of every class."""

@@ -468,6 +468,11 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
 
 def _missing_clinical_scores(board: list[SplitScores], result: Result) -> Iterator[str]:
     tests = [split for split in board if split.split != "validation"]
+    if result.regions and any(score.error_bound for score in result.scores):
+        yield (
+            f"A figure with {wording.APPROXIMATELY} includes a rounded sum, because a site's exact sum would describe "
+            "fewer patients than its minCases. It has no confidence interval; tables/scores.csv has its largest error."
+        )
     if result.regions and not all(split.get("", metric) for split in tests for metric in CLINICAL):
         yield (
             "Some of sensitivity, precision, volume error and the counts of lesions are missing. They need fully drawn "

@@ -61,6 +61,7 @@ def _write_subgroups(path: Path, result: Result) -> None:
     fields = list(dict.fromkeys(["column", "subgroup", *SubgroupScore.model_fields]))
     fields.remove("site")
     fields.remove("mean_without")
+    fields.remove("lesion_definition")
     rows = [each.model_dump() | {"sites": " ".join(each.sites)} for each in result.subgroups]
     if rows:
         write_csv(path, fields, ([row[name] for name in fields] for row in rows))

@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.boxes import bounding_box
 from fedward_imaging.components import components
+from fedward_imaging.segmentation.lesion_detection import Detection, Margin, count_lesions, detect_lesions
 
 
 class Pieces:
@@ -37,9 +38,13 @@ class Pieces:
 
 
 class MaskPair:
-    """The true and the predicted mask of one region in one case. Each count is computed when it is first needed."""
+    """The true and the predicted mask of one region in one case. Each count is computed when it is first needed.
 
-    def __init__(self, truth: NDArray[np.bool_], prediction: NDArray[np.bool_]) -> None:
+    `margin` is the result of `lesion_margin` for the masks' grid.
+    """
+
+    def __init__(self, truth: NDArray[np.bool_], prediction: NDArray[np.bool_], margin: Margin = 0) -> None:
+        self._margin = margin
         self._truth = truth
         self._prediction = prediction
 
@@ -64,26 +69,14 @@ class MaskPair:
         return Pieces(self._prediction, self._truth)
 
     @cached_property
-    def matched_pieces(self) -> int:
-        """The number of pairs of a true and a predicted component that overlap.
+    def detection(self) -> Detection:
+        return detect_lesions(self._truth, self._prediction, self._margin)
 
-        Pairs are formed in the order of falling intersection over union, and no component is in two of them.
-        """
-        true, predicted = self.true_pieces, self.predicted_pieces
-        most = min(true.overlapping, predicted.overlapping)
-        if most <= 1:  # saves sorting the voxels of a whole organ
-            return most
-        shape = (true.count, predicted.count)
-        pairs, shared = np.unique(
-            np.ravel_multi_index((true.at_shared, predicted.at_shared), shape), return_counts=True
-        )
-        rows, columns = np.unravel_index(pairs, shape)
-        unions = true.sizes[rows] + predicted.sizes[columns] - shared
-        order = np.argsort(-shared / unions, kind="stable")
-        matched_rows: set[int] = set()
-        matched_columns: set[int] = set()
-        for row, column in zip(rows[order].tolist(), columns[order].tolist(), strict=True):
-            if row not in matched_rows and column not in matched_columns:
-                matched_rows.add(row)
-                matched_columns.add(column)
-        return len(matched_rows)
+    @cached_property
+    def false_lesions(self) -> int:
+        return count_lesions(self.detection.false_voxels, self._margin)
+
+    @cached_property
+    def matched_pieces(self) -> int:
+        """The number of detected lesions, under its released name."""
+        return self.detection.detected

@@ -25,6 +25,7 @@ from fedward_imaging.segmentation.clinical_scores import scores_of_case, scores_
 from fedward_imaging.segmentation.confidence import ConfidenceTally
 from fedward_imaging.segmentation.excess import Excess
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
+from fedward_imaging.segmentation.lesion_detection import count_lesions, lesion_margin
 from fedward_imaging.segmentation.loading import worker_count
 from fedward_imaging.segmentation.mask_pair import MaskPair
 from fedward_imaging.segmentation.scores import Mask, score_regions
@@ -249,6 +250,8 @@ def score_segmentation(
     names = region_names(plan.data)
     found = with_undrawn_absorbed(found, truth, parts)
     clinical: dict[str, dict[str, float]] = {}
+    margin = lesion_margin(spacing)
+    false_voxels = np.zeros(truth.shape, np.bool_)
 
     def count(region: str, pair: MaskPair) -> None:
         if excess:
@@ -257,6 +260,7 @@ def score_segmentation(
             is_drawn[region] = pair.true_voxels > 0
         if is_test:
             clinical[region] = scores_of_region(pair)
+            false_voxels[pair.detection.false_voxels] = True
 
     def masks() -> Iterator[tuple[str, Mask, Mask]]:
         for index, membership in enumerate(parts.T):
@@ -264,11 +268,15 @@ def score_segmentation(
             if is_known.any():
                 drawn = _voxels(truth, membership == INSIDE)
                 predicted = found.mask(index) & is_known
-                count(names[index], MaskPair(drawn, predicted))
+                count(names[index], MaskPair(drawn, predicted, margin))
                 yield names[index], drawn, predicted
 
     scores = score_regions(names, masks(), spacing, plan.evaluation.most_metrics, plan.evaluation.surface_tolerance)
-    return _only_dice(scores) if _has_no_surface(truth, parts) else scores | scores_of_case(clinical)
+    if _has_no_surface(truth, parts):
+        return _only_dice(scores)
+    if is_test:
+        scores |= scores_of_case(clinical, count_lesions(false_voxels, margin))
+    return scores
 
 
 def _only_dice(scores: dict[str, float]) -> dict[str, float]:

@@ -24,6 +24,7 @@ from fedward_protocol.label_check.findings import CaseFinding, Findings, finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, metric_name
 from fedward_protocol.privacy.score_noise import noisy_metrics
+from fedward_protocol.scores.clinical import FALSE_LESIONS, LESION_DEFINITION
 from fedward_protocol.scores.estimates.means import Moments, difference_of_means, summarise
 from fedward_protocol.scores.estimates.mistakes import with_mistakes
 from fedward_protocol.scores.estimates.roc import auc_difference
@@ -86,6 +87,8 @@ class Evaluations:
                 histograms = with_mistakes(scores.histograms(), scores.predictions(), scores.patients, targets)
                 evaluation.summaries.CopyFrom(Summaries(moments, histograms).message())
                 evaluation.summaries.MergeFrom(pb.Summaries(group_sizes=group_sizes(scores)))
+                if scores.drawn and FALSE_LESIONS in scores.values:
+                    evaluation.summaries.lesion_definition = LESION_DEFINITION
                 evaluation.summaries.unsuitable_scans.update(_patients_by_note(scores))
             if is_test:
                 add_subgroups(evaluation, scores, self._plan)

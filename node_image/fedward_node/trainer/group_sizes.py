@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from fedward.scores import CaseScores
 from fedward_protocol.plan.evaluation import metric_name
-from fedward_protocol.scores.clinical import CLINICAL, clinical_measure, matching_dice
+from fedward_protocol.scores.clinical import CLINICAL, FALSE_LESIONS, clinical_measure, matching_dice
 from fedward_protocol.scores.described import described_cases
 from fedward_protocol.scores.region_metrics import regions_among
 from fedward_protocol.wire import federation_pb2 as pb
@@ -32,6 +32,9 @@ def group_sizes(scores: CaseScores) -> dict[str, pb.GroupSize]:
             unscored_cases=int(is_unscored.sum()),
             unscored_patients=len(set(compress(scores.patients, is_unscored))),
         )
+    if scores.drawn and FALSE_LESIONS in sizes:
+        of_all_regions = sizes[FALSE_LESIONS]
+        of_all_regions.patients = _smallest([of_all_regions.patients, *_with_other_false_lesions(scores)])
     return sizes
 
 
@@ -40,6 +43,20 @@ def described_patients(scores: CaseScores, metric: str) -> int:
     values = scores.values[metric]
     is_described = np.isfinite(values) if scores.probabilities else described_cases(metric, values, scores.drawn)
     return len(set(compress(scores.patients, is_described)))
+
+
+def _with_other_false_lesions(scores: CaseScores) -> Iterator[int]:
+    """Yield how many patients remain if the hub subtracts the regions' false lesions from those of the whole scans.
+
+    A lesion in several regions counts once for the scan. The hub can subtract one region, or the sum of all.
+    """
+    of_scans = np.nan_to_num(scores.values[FALSE_LESIONS])
+    of_regions = [np.nan_to_num(scores.values[name]) for name in regions_among(FALSE_LESIONS, scores.values)]
+    summed = np.sum(of_regions, axis=0)
+    if not of_regions or np.array_equal(of_scans, summed):
+        return
+    for subtracted in (summed, *of_regions):
+        yield len(_patients(scores, _positions(of_scans != subtracted)))
 
 
 def _beyond_regions(scores: CaseScores, measure: str) -> int:

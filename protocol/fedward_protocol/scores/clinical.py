@@ -15,6 +15,12 @@ OF_LESIONS = (LESION_SENSITIVITY, FALSE_LESIONS)
 CLINICAL = (*OF_VOXELS, *OF_LESIONS)
 """The clinical measures, in order of priority. Each has a score for every region, and one for all regions."""
 
+LESION_DEFINITION = 1
+"""The number of today's definition of a lesion, which joins nearby fragments.
+
+Version 0.9 counted every connected component, and has the number 0. Scores of two definitions are never averaged.
+"""
+
 
 def clinical_measure(name: str) -> str:
     """Return the clinical measure of a score, such as "precision" for precision_liver; empty for any other score."""

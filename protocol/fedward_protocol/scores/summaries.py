@@ -7,9 +7,10 @@ from dataclasses import asdict, dataclass, field
 
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
 from fedward_protocol.label_check.evidence import Evidence
-from fedward_protocol.plan import MOST_METRICS, is_metric_name
+from fedward_protocol.plan import MOST_METRICS, MOST_REGIONS, is_metric_name
 from fedward_protocol.plan.evaluation import MOST_SUBGROUP_COLUMNS, MOST_SUBGROUPS
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.clinical import CLINICAL
 from fedward_protocol.scores.estimates.histograms import (
     MOST_CELLS,
     MOST_CLASSES,
@@ -22,8 +23,11 @@ from fedward_protocol.scores.estimates.histograms import (
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
+from fedward_protocol.scores.estimates.rounding import RoundedSum
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
 from fedward_protocol.wire import federation_pb2 as pb
+
+_MOST_ROUNDED = len(CLINICAL) * (MOST_REGIONS + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +42,8 @@ class Summaries:
         subgroups: the sums of each subgroup, in a test with `evaluation.subgroups`.
         label_check: the result of the site's latest check of labels, which may have used an earlier model.
         unsuitable_scans: by cause, the number of patients in an external test whose scans may not suit the model.
+        rounded: the clinical scores whose exact sums would describe a few patients. They have no mean or moments.
+        lesion_definition: the definition of a lesion that the lesion-wise scores use; 0 for that of version 0.9.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
@@ -47,6 +53,8 @@ class Summaries:
     subgroups: tuple[SubgroupSums, ...] = ()
     label_check: Evidence | None = None
     unsuitable_scans: Mapping[str, int] = field(default_factory=dict)
+    rounded: Mapping[str, RoundedSum] = field(default_factory=dict)
+    lesion_definition: int = 0
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -61,6 +69,8 @@ class Summaries:
             unsuitable_scans={
                 code: count for code, count in sorted(message.unsuitable_scans.items()) if code in CAUSES
             },
+            rounded={name: _rounded(each) for name, each in sorted(message.rounded.items())},
+            lesion_definition=message.lesion_definition,
         )
 
     def message(self) -> pb.Summaries:
@@ -74,6 +84,8 @@ class Summaries:
             subgroups=[pb.SubgroupSums(**asdict(each)) for each in self.subgroups],
             label_check=self.label_check.message() if self.label_check else None,
             unsuitable_scans=self.unsuitable_scans,
+            rounded={name: pb.RoundedSum(**asdict(each)) for name, each in self.rounded.items()},
+            lesion_definition=self.lesion_definition,
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:
@@ -98,6 +110,7 @@ class Summaries:
             raise RefusedError(Reason.BAD_METRICS, "more subgroups than a plan can have")
         try:
             self.noisy.check()
+            self._check_rounded()
             for subgroup in self.subgroups:
                 subgroup.check()
             for moments in (*self.moments.values(), *self.gains.values()):
@@ -107,6 +120,12 @@ class Summaries:
         except ValueError as error:
             raise RefusedError(Reason.BAD_METRICS, str(error)) from error
 
+    def _check_rounded(self) -> None:
+        if len(self.rounded) > _MOST_ROUNDED or not all(map(is_metric_name, self.rounded)):
+            raise RefusedError(Reason.BAD_METRICS, "rounded sums of too many metrics, or of one with an invalid name")
+        for rounded in self.rounded.values():
+            rounded.check()
+
     def _check_mistakes(self) -> None:
         called = [mistake.called for each in self.histograms.values() for mistake in each.mistakes]
         if len(called) > MOST_MISTAKES or not set(called) <= set(self.histograms):
@@ -115,6 +134,10 @@ class Summaries:
 
 def _moments(message: pb.Moments) -> Moments:
     return Moments(message.patients, message.cases, message.sum, message.squares, message.cubes)
+
+
+def _rounded(message: pb.RoundedSum) -> RoundedSum:
+    return RoundedSum(message.patients, message.cases, message.sum, message.step)
 
 
 def _subgroup(message: pb.SubgroupSums) -> SubgroupSums:

@@ -241,6 +241,27 @@ class Summaries(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class RoundedEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___RoundedSum: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___RoundedSum | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     MOMENTS_FIELD_NUMBER: _builtins.int
     HISTOGRAMS_FIELD_NUMBER: _builtins.int
     GAINS_FIELD_NUMBER: _builtins.int
@@ -251,6 +272,10 @@ class Summaries(_message.Message):
     LABEL_CHECK_FIELD_NUMBER: _builtins.int
     GROUP_SIZES_FIELD_NUMBER: _builtins.int
     UNSUITABLE_SCANS_FIELD_NUMBER: _builtins.int
+    ROUNDED_FIELD_NUMBER: _builtins.int
+    LESION_DEFINITION_FIELD_NUMBER: _builtins.int
+    lesion_definition: _builtins.int
+    """of the lesion-wise scores; see fedward_protocol.scores.clinical"""
     @_builtins.property
     def moments(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
         """by metric"""
@@ -293,6 +318,10 @@ class Summaries(_message.Message):
     def unsuitable_scans(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """Only in an external test: patients by cause (fedward_protocol.datasets.unsuitable_scans), rounded down for minCases."""
 
+    @_builtins.property
+    def rounded(self) -> _containers.MessageMap[_builtins.str, Global___RoundedSum]:
+        """by metric; the gateway computes them, and sends no mean or moments of these"""
+
     def __init__(
         self,
         *,
@@ -306,14 +335,46 @@ class Summaries(_message.Message):
         label_check: Global___LabelCheck | None = ...,
         group_sizes: _abc.Mapping[_builtins.str, Global___GroupSize] | None = ...,
         unsuitable_scans: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        rounded: _abc.Mapping[_builtins.str, Global___RoundedSum] | None = ...,
+        lesion_definition: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Summaries: _TypeAlias = Summaries  # noqa: Y015
+
+@_typing.final
+class RoundedSum(_message.Message):
+    """A clinical score whose exact sums would describe a few patients: its sum, rounded to a multiple of `step`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATIENTS_FIELD_NUMBER: _builtins.int
+    CASES_FIELD_NUMBER: _builtins.int
+    SUM_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
+    patients: _builtins.int
+    cases: _builtins.int
+    sum: _builtins.int
+    step: _builtins.int
+    def __init__(
+        self,
+        *,
+        patients: _builtins.int = ...,
+        cases: _builtins.int = ...,
+        sum: _builtins.int = ...,
+        step: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "patients", b"patients", "step", b"step", "sum", b"sum"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RoundedSum: _TypeAlias = RoundedSum  # noqa: Y015
 
 @_typing.final
 class GroupSize(_message.Message):

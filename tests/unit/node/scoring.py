@@ -40,6 +40,15 @@ def segmented(dice, patients=None):
     return fedward.per_case({"dice": dice}, cases=cases, patients=patients or cases)
 
 
+def clinically_scored(**values):
+    """Return a built-in segmentation's scores of patients who all have a tumour."""
+    cases = range(len(next(iter(values.values()))))
+    values = {"dice": [0.7 + case / 97 for case in cases], "hd95": [2.5 + case for case in cases]} | values
+    values |= {f"{name}_tumour": each for name, each in values.items()}
+    single = fedward.per_case(values, cases=cases, patients=cases).single
+    return fedward.Scores(replace(single, drawn={"tumour": [True] * len(cases)}))
+
+
 def grouped(scores, **columns):
     return fedward.Scores(replace(scores.single, subgroups={name: list(each) for name, each in columns.items()}))
 

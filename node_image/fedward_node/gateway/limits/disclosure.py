@@ -47,7 +47,7 @@ def _audited(event: str, *facts: str) -> Audited:
     return Audited(event, facts)
 
 
-_SUMMARIES = ("moments", "gains", "histograms", "noisy", "label_check")
+_SUMMARIES = ("moments", "lesion_definition", "gains", "histograms", "noisy", "label_check")
 
 RULES: Mapping[str, Rule | Audited] = {
     "Hello.job": Rule.CHOSEN,
@@ -81,7 +81,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Evaluation.model_digest": _audited("evaluation", "model"),
     "Evaluation.metrics": _audited("evaluation", "metrics"),
     "Evaluation.evaluate_seconds": _audited("evaluation", "seconds"),
-    "Evaluation.summaries": _audited("evaluation", *_SUMMARIES, "subgroups", "unsuitable_scans"),
+    "Evaluation.summaries": _audited("evaluation", *_SUMMARIES, "subgroups", "rounded", "unsuitable_scans"),
     "Evaluation.test": _audited("evaluation", "split"),
     "Evaluation.sample": Rule.CHOSEN,
     "Refusal.reason": _audited("failure", "reason"),

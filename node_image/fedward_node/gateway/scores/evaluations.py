@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
-from dataclasses import asdict, astuple
+from dataclasses import asdict, astuple, replace
 from pathlib import Path
 
 from pydantic import JsonValue
 
 from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_node.gateway.limits.quota import Quota
-from fedward_node.gateway.scores.clinical import ClinicalRelease, Form, clinical_among
+from fedward_node.gateway.scores.clinical import ClinicalRelease, Form, clinical_among, round_coarsely
 from fedward_node.gateway.scores.confusion_matrix import with_released_mistakes, without_mistakes
 from fedward_node.gateway.scores.group_sizes import described_by_metric
 from fedward_node.gateway.scores.label_check import evidence_facts, released_evidence
@@ -20,11 +20,12 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
-from fedward_protocol.scores.clinical import matching_dice
+from fedward_protocol.scores.clinical import LESION_DEFINITION, OF_LESIONS, clinical_measure, matching_dice
 from fedward_protocol.scores.estimates.histograms import Group, Histogram, protect
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.mistakes import by_target
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
+from fedward_protocol.scores.estimates.rounding import with_reported_digits
 from fedward_protocol.scores.region_metrics import revealing_metrics
 from fedward_protocol.scores.shown_metrics import most_important
 from fedward_protocol.scores.summaries import Summaries
@@ -33,6 +34,8 @@ from fedward_protocol.wire import federation_pb2 as pb
 Report = pb.Evaluation | pb.UpdateReport
 
 _WITHHELD = Histogram()
+_MOST_LESION_DEFINITIONS = LESION_DEFINITION + 1
+"""A newer trainer's definition of a lesion stays distinct from today's, but its number cannot carry data."""
 
 
 def release(
@@ -73,48 +76,84 @@ def release(
     clinical = clinical_among(received.summaries)
     other_means = {name: mean for name, mean in leaving.metrics.items() if name not in clinical}
     other_moments = {name: each for name, each in given.moments.items() if name not in clinical}
-    rounded = _counts_with_small_complement(other_means, other_moments, min_cases)
-    withheld = _withheld_means(received, leaving, other_moments, rounded, min_cases, plan.evaluation.metric)
+    padded = _counts_with_small_complement(other_means, other_moments, min_cases)
+    withheld = _withheld_means(received, leaving, other_moments, padded, min_cases, plan.evaluation.metric)
     if _has_withheld_class(given.histograms, histograms):
         # Every mean includes that class: the accuracy of a model that always predicts it is its size.
         withheld = set(leaving.metrics)
         clinical = set()
     names = [name for name in other_means if name not in withheld]
     names = most_important(names, plan.evaluation.metric, allowance.most_metrics)
-    # The model that was trained alone has other groups, so clinical scores get no gains.
-    with_gains = [name for name in names if name not in rounded]
 
-    forms = ClinicalRelease(received, names, rounded, min_cases).forms() if clinical else {}
-    for name, form in forms.items():
-        if name in leaving.metrics and len(names) < allowance.most_metrics:
-            names.append(name)
-            if form is Form.PADDED:
-                dice = matching_dice(name)
-                rounded[name] = rounded.get(dice, leaving.metrics[dice].count)
-
-    exact = [name for name in names if name not in rounded]
+    exact = [name for name in names if name not in padded]
     summaries = Summaries(
         moments=_of_enough_patients(given.moments, exact, min_cases) if allowance.has_moments else {},
         histograms=histograms if len(histograms) <= allowance.most_classes else {},
-        gains=_of_enough_patients(given.gains, with_gains, min_cases) if is_test and allowance.has_gains else {},
+        gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
         label_check=label_check,
         # Where all scores are withheld, a count could reveal how many patients have the classes of the job.
         unsuitable_scans=released_counts(given.unsuitable_scans, allowance) if is_test and names else {},
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
     means |= {
-        name: _with_count(leaving.metrics[name], given.moments.get(name), rounded[name])
+        name: _with_count(leaving.metrics[name], given.moments.get(name), padded[name])
         for name in names
-        if name in rounded
+        if name in padded
     }
     _replace_scores(leaving, means, summaries)
+    if clinical:
+        decided = ClinicalRelease(received, names, padded, min_cases)
+        _add_clinical_scores(received, leaving, given, decided, replace(allowance, min_cases=min_cases))
+
+
+def _add_clinical_scores(
+    received: Report, leaving: Report, given: Summaries, decided: ClinicalRelease, allowance: Allowance
+) -> None:
+    """Add the clinical scores to the outgoing message, as far as the other scores leave room for them.
+
+    They get no gains, because the model that was trained alone has other groups.
+    """
+    forms = decided.forms()
+    is_test = isinstance(leaving, pb.Evaluation) and leaving.test
+    if not (is_test and allowance.has_moments):
+        # A rounded sum counts its patients, as moments do. Those of many rounds would narrow each other down.
+        forms = {name: form for name, form in forms.items() if form is not Form.ROUNDED}
+    counted = [name for name in forms if not is_small_group(received.metrics[name].count, allowance.min_cases)]
+    room = allowance.most_metrics - len(leaving.metrics)
+    names = counted[:room]
+    for name in names:
+        if forms[name] is Form.ROUNDED:
+            coarse = round_coarsely(name, given.moments[name])
+            leaving.summaries.rounded[name].CopyFrom(pb.RoundedSum(**asdict(coarse)))
+        else:
+            _add_clinical_mean(name, received.metrics[name], given.moments[name], forms[name], leaving, allowance)
+    for name in decided.without_cases()[: room - len(names)]:
+        leaving.metrics[name].SetInParent()
+    if given.lesion_definition and any(clinical_measure(name) in OF_LESIONS for name in names):
+        leaving.summaries.lesion_definition = min(given.lesion_definition, _MOST_LESION_DEFINITIONS)
+
+
+def _add_clinical_mean(
+    name: str, mean: pb.MeanMetric, moments: Moments, form: Form, leaving: Report, allowance: Allowance
+) -> None:
+    total = mean.sum
+    count = mean.count
+    if form is Form.PADDED:
+        count = leaving.metrics[matching_dice(name)].count
+    if allowance.min_cases > 1:
+        moments = with_reported_digits(moments)
+        # As in `_mean`, each patient counts once.
+        total = moments.mean * count
+    leaving.metrics[name].CopyFrom(pb.MeanMetric(sum=total, count=count))
+    if form is Form.WHOLE and allowance.has_moments:
+        leaving.summaries.moments[name].CopyFrom(pb.Moments(**asdict(moments)))
 
 
 def _withheld_means(
     received: Report,
     leaving: Report,
     moments: Mapping[str, Moments],
-    rounded: Collection[str],
+    padded: Collection[str],
     min_cases: int,
     keep: str,
 ) -> set[str]:
@@ -127,7 +166,7 @@ def _withheld_means(
     fixed = {name for name, patients in described.items() if not patients}
     sizes = received.summaries.group_sizes
     with_small_remainder = {name for name, each in sizes.items() if is_small_group(each.beyond_regions, min_cases)}
-    return withheld | revealing_metrics(counts, withheld, rounded, keep, fixed, with_small_remainder)
+    return withheld | revealing_metrics(counts, withheld, padded, keep, fixed, with_small_remainder)
 
 
 def _has_withheld_class(given: Mapping[str, Histogram], released: Mapping[str, Histogram]) -> bool:
@@ -223,6 +262,8 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
     found = Summaries.read(leaving.summaries)
     facts: dict[str, JsonValue] = {
         "moments": {name: list(astuple(each)) for name, each in found.moments.items()},
+        "rounded": {name: list(astuple(each)) for name, each in found.rounded.items()},
+        "lesion_definition": found.lesion_definition,
         "gains": {name: list(astuple(each)) for name, each in found.gains.items()},
         "histograms": {name: _histogram_facts(each) for name, each in found.histograms.items()},
     }

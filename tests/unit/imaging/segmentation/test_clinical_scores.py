@@ -1,4 +1,4 @@
-"""The clinical scores of a test against MONAI and SimpleITK."""
+"""The clinical scores of a test against MONAI, SimpleITK and the distances between voxels."""
 
 from types import SimpleNamespace
 
@@ -9,16 +9,20 @@ import SimpleITK
 import torch
 from monai.metrics import compute_confusion_matrix_metric, get_confusion_matrix
 from scipy.ndimage import gaussian_filter
+from scipy.sparse.csgraph import connected_components
+from scipy.spatial.distance import cdist
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network, two_organs, write_dataset
 
 from fedward_imaging.segmentation.cases import drawn_regions, load_cases, unit_traits
 from fedward_imaging.segmentation.clinical_scores import scores_of_case, scores_of_region
+from fedward_imaging.segmentation.inference import segment_without_postprocessing
+from fedward_imaging.segmentation.lesion_detection import lesion_margin
 from fedward_imaging.segmentation.mask_pair import MaskPair
-from fedward_imaging.segmentation.validation import score_cases
+from fedward_imaging.segmentation.validation import score_cases, score_segmentation
 from fedward_protocol.scores.clinical import CLINICAL, clinical_measure
 
 
-def lesions(mask):
+def pieces(mask):
     image = SimpleITK.GetImageFromArray(mask.astype(np.uint8))
     components = SimpleITK.ConnectedComponentImageFilter()
     components.FullyConnectedOn()
@@ -26,48 +30,81 @@ def lesions(mask):
     return [set(np.flatnonzero(numbered == number)) for number in range(1, numbered.max() + 1)]
 
 
-def count_pairs(drawn, predicted):
-    ious = np.array([[len(one & other) / len(one | other) for other in predicted] for one in drawn])
-    pairs = 0
-    while ious.any():
-        row, column = np.unravel_index(ious.argmax(), ious.shape)
-        ious[row] = ious[:, column] = 0
-        pairs += 1
-    return pairs
+def distances(one, other, margin):
+    """Return the distances between two masks' voxels, where 1 is the margin along each axis."""
+    scale = np.add(margin, 0.5)
+    return cdist(np.argwhere(one) / scale, np.argwhere(other) / scale, "chebyshev")
 
 
-@pytest.mark.parametrize("shape", [(24, 20, 12), (60, 50, 1)])
+def joined(mask, margin):
+    """Number each voxel's lesion without any dilation: voxels belong together if their margins touch."""
+    return connected_components(distances(mask, mask, 2 * np.array(margin) + 1) < 1)[1]
+
+
+def lesion_scores(truth, prediction, margin):
+    is_near = distances(truth, prediction, margin) < 1
+    hits = set(np.flatnonzero(prediction)[is_near.any(axis=0)])
+    false_voxels = np.zeros_like(prediction)
+    for piece in pieces(prediction):
+        false_voxels.flat[list(piece)] = piece.isdisjoint(hits)
+    scores = {"false_lesions": len(set(joined(false_voxels, margin)))}
+    if truth.any():
+        lesions = joined(truth, margin)
+        scores["lesion_sensitivity"] = len(set(lesions[is_near.any(axis=1)])) / len(set(lesions))
+    return scores
+
+
+@pytest.mark.parametrize(
+    ("shape", "margin"), [((40, 36, 8), (2, 2, 0)), ((30, 30, 30), (1, 1, 1)), ((120, 100, 1), (3, 3, 3))]
+)
 @pytest.mark.parametrize("empty", [[], [0], [1], [0, 1]])
-def test_the_scores_of_a_region_are_those_of_other_libraries(shape, empty):
+def test_the_scores_of_a_region_are_those_of_other_libraries(shape, margin, empty):
     one, other = (gaussian_filter(noise, 0.7) for noise in np.random.default_rng(0).normal(size=(2, *shape)))
-    masks = np.stack([one > 1.5 * one.std(), one + other > 2.4 * one.std()])
+    masks = np.stack([one > 2.6 * one.std(), one + other > 3.6 * one.std()])
     masks[empty] = False
     truth, prediction = masks
     matrix = get_confusion_matrix(*(torch.from_numpy(mask)[None, None].float() for mask in (prediction, truth)))
     expected = {name: compute_confusion_matrix_metric(name, matrix).item() for name in ("sensitivity", "precision")}
-    pairs = count_pairs(lesions(truth), lesions(prediction))
-    expected["false_lesions"] = len(lesions(prediction)) - pairs
+    expected |= lesion_scores(truth, prediction, margin)
     if truth.any():
-        expected["lesion_sensitivity"] = pairs / len(lesions(truth))
         expected["abs_relative_volume_error"] = abs(prediction.sum() / truth.sum() - 1)
 
-    found = scores_of_region(MaskPair(truth, prediction))
+    found = scores_of_region(MaskPair(truth, prediction, margin))
 
     assert found == pytest.approx({name: value for name, value in expected.items() if not np.isnan(value)})
 
 
 @pytest.mark.parametrize(
-    ("label", "prediction", "found", "false"),
+    ("spacing", "label", "prediction", "found", "false"),
     [
-        ("#.#.#.#..", "#########", 0.25, 0),
-        ("#######..", "##.##.##.", 1, 2),
-        ("#######.#", "#.#######", 0.5, 1),
-        ("#######.#", "#####.###", 1, 0),
+        (1, "####......#.", "####........", 1, 0),
+        (1, "####.......#", "####........", 0.5, 0),
+        (1, "#########...", "##.##.##...#", 1, 0),
+        (1, "####........", "####...#.#.#", 1, 1),
+        (0.1, "####.......#", "####........", 0.5, 0),
+        (2.0000001, "####....#...", "####........", 1, 0),
+        (15, "####.#......", "####...#.#..", 0.5, 2),
     ],
 )
-def test_lesions_are_paired_one_to_one_by_their_best_overlap(label, prediction, found, false):
-    scores = scores_of_region(MaskPair(*(np.array([[list(line)]]) == "#" for line in (label, prediction))))
+def test_nearby_fragments_are_one_lesion_and_a_separate_voxel_is_another(spacing, label, prediction, found, false):
+    masks = (np.array([[list(line)]]) == "#" for line in (label, prediction))
+    scores = scores_of_region(MaskPair(*masks, lesion_margin((1, 1, spacing))))
     assert (scores["lesion_sensitivity"], scores["false_lesions"]) == (found, false)
+
+
+def test_a_false_positive_in_nested_regions_counts_once(tmp_path):
+    names = ["oedema", "core"]
+    plan = a_plan(names)
+    nested = plan.data.model_copy(update={"regions": {"tumour": ("oedema", "core"), "core": ("core",)}})
+    plan = plan.model_copy(update={"data": nested})
+    healthy = np.zeros_like(two_organs())
+    outside_all = np.zeros((1, 2), np.uint8)
+    (case,) = load_cases([write_dataset(tmp_path, two_organs(), names)], plan, 1).validation
+    found = segment_without_postprocessing(constant_network(5, 5), case()["image"], case()["origin"], plan)
+
+    scores = score_segmentation(found, healthy, outside_all, (1, 1, 1), plan, is_test=True)
+
+    assert [scores[f"false_lesions{region}"] for region in ("", "_tumour", "_core")] == [1, 1, 1]
 
 
 def test_a_case_has_the_mean_of_its_regions_shares_and_the_sum_of_their_false_lesions():

@@ -12,6 +12,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from tests.unit.node.scoring import (
     as_external,
     classified,
+    clinically_scored,
     divided_job,
     grouped,
     new_job,
@@ -241,6 +242,10 @@ async def through_tests(site):
             by_sex = grouped(scores, sex=["female"] * 4 + ["male"] * 4)
             sent = trainers_evaluation(site, by_sex, test=True, thresholds={"malignant": 0.3})
             yield await released(site, sent, evaluation=limits)
+
+    new_job(site, classifies=False)
+    sent = trainers_evaluation(site, clinically_scored(false_lesions=[0, 0, 0, 1, 4]), test=True)
+    yield await released(site, sent, min_cases=5)
 
     new_job(site)
     alone = site.plan.evaluation.model_copy(update={"train_alone": True})

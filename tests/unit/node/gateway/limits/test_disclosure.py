@@ -26,6 +26,8 @@ COVERED_AS_A_WHOLE = {
         "subgroups",
         "label_check",
         "group_sizes",
+        "rounded",
+        "lesion_definition",
     },
     # This never leaves; see tests/attacks/test_false_alarms.py.
     "GroupSize": {"patients", "beyond_regions", "smallest_difference", "unscored_cases", "unscored_patients"},
@@ -43,6 +45,7 @@ COVERED_AS_A_WHOLE = {
     "Estimate": {"mean", "error", "patients"},
     "SubgroupSums": {"column", "value", "name", "moments", "positive", "negative", "auc", "noisy"},
     "Decisions": {"patients", "cases", "correct"},
+    "RoundedSum": {"patients", "cases", "sum", "step"},
     "NoisySums": {"values", "deviation"},
     # These never leave; see test_noisy_scores.py and test_subgroups.py.
     "SingleCases": {"patients", "metrics", "probabilities", "labels", "subgroups", "ranks", "decisions", "described"},
@@ -98,6 +101,8 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "subgroups",
         "label_check",
         "crash",
+        "rounded",
+        "lesion_definition",
     }  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):

@@ -1,0 +1,33 @@
+"""What one site has released of an evaluation."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from fedward_cli.records.metrics import Metrics
+from fedward_protocol.scores.summaries import Summaries
+
+
+@dataclass(frozen=True, slots=True)
+class SiteEvaluation:
+    """The metrics that a site sent for one split, with the sums and histograms for intervals and a pooled AUC.
+
+    `states_cases` is whether the site reported its number of cases. If it did not, a count of 1 may be a placeholder.
+    """
+
+    metrics: Metrics
+    summaries: Summaries = field(default_factory=Summaries)
+    states_cases: bool = False
+
+    def has_mean(self, name: str) -> bool:
+        """Return whether the site released this metric for at least one case."""
+        return name in self.metrics and self.metrics[name].count > 0
+
+    def has_score(self, name: str) -> bool:
+        """Return whether the site released this metric as a mean or as a rounded sum."""
+        return self.has_mean(name) or name in self.summaries.rounded
+
+    @property
+    def scored(self) -> set[str]:
+        """The metrics that the site released as a mean or as a rounded sum."""
+        return {*filter(self.has_mean, self.metrics), *self.summaries.rounded}
