@@ -26,6 +26,7 @@ COVERED_AS_A_WHOLE = {
         "subgroups",
         "label_check",
         "group_sizes",
+        "unsuitable_scans",
         "rounded",
         "lesion_definition",
     },
@@ -101,6 +102,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "subgroups",
         "label_check",
         "crash",
+        "unsuitable_scans",
         "rounded",
         "lesion_definition",
     }  # recorded if there are any
