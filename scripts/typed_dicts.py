@@ -6,7 +6,7 @@ from fedward_operator.api.crds import KINDS, CustomResource, Schema
 
 NESTED = {
     *("AggregatorAddress", "Gpu", "JobReference", "Resources", "RoundsSpec"),
-    "SiteEstimateInStatus",
+    *("DiskInStatus", "SiteEstimateInStatus"),
     *("Approval", "ChoiceInStatus", "Condition", "DataWarningInStatus", "DurationInStatus", "InspectedDataset"),
     *("LabelCheckInStatus", "ModelInStatus", "RepeatedRound", "Requeued", "SiteInJob", "StudyApproval"),
     "SiteOutlook",

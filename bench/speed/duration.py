@@ -20,7 +20,7 @@ from bench.commands import FEDWARD
 from bench.speed import large_scans
 from bench.speed.liver import LIVER_CT, automatic_plan, liver_statistics
 from bench.speed.made_up_studies import write_volumes
-from fedward_autoconfig.estimate.costs import GPU, ONE_CORE
+from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, case_footprint
 from fedward_autoconfig.estimate.phases import Phase, estimate_site
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import sourceless_spec
@@ -62,7 +62,8 @@ def hours(folder: Path) -> Iterator[Row]:
         site = estimate_site(plan, statistics, GPU, min_cases=_MIN_CASES)
         assert site is not None
         assert site.traffic is not None
-        site = replace(site, costs=replace(site.costs, preparation_s=case_s / GPU.cores))
+        at_once = GPU.scans_at_once(case_footprint(plan, statistics))
+        site = replace(site, costs=replace(site.costs, preparation_s=case_s / at_once))
         yield Row(f"{count} hospitals, estimated: whole job", site.seconds / _HOUR, "h")
         for phase, seconds in site.phases.items():
             yield Row(f"  {phase}", seconds / _HOUR, "h")
@@ -74,7 +75,7 @@ def hours(folder: Path) -> Iterator[Row]:
 def measured(folder: Path) -> Iterator[Row]:
     data = folder / "north"
     run = Folder(folder / "run")
-    write_volumes(data, 60, np.random.default_rng(0), side=40)
+    write_volumes(data, 40, np.random.default_rng(0), side=40)
     # As in a CT, many windows cover a scan, so that scoring is a large part of the job.
     settings = ("training.patch=[16,16,16]", "training.batchSize=2", "training.localSteps=30", "evaluation.every=4")
     options = [f"--site=north={data}", "--effort=full", "--rounds=12", f"--test-fraction={_TEST_FRACTION}"]

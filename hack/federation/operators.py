@@ -487,7 +487,7 @@ def end_pod(plane: ControlPlane, pod: dict, code: int, reason: str = "Error", me
 def make_volume(plane: ControlPlane, namespace: str, claim: str, suffix: str = "") -> None:
     """Create the volume for a claim."""
     spec = {
-        "capacity": {"storage": "100Gi"},
+        "capacity": {"storage": "1Ti"},
         "accessModes": ["ReadWriteOnce"],
         "hostPath": {"path": f"/nowhere/{namespace}/{claim}"},
         "claimRef": {"namespace": namespace, "name": claim},

@@ -17,7 +17,7 @@ from pydantic import ValidationError
 
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_operator.api.statuses import conditions_of, status_of_job
+from fedward_operator.api.statuses import conditions_of, status_of_job, status_of_site_job
 from fedward_operator.api.turn import read_turn
 from fedward_operator.api.typed_dicts import ConditionDict
 from fedward_operator.conditions import find, holds, read_time
@@ -27,6 +27,7 @@ from fedward_operator.manifests import Manifest
 from fedward_operator.naming import KEPT_STUDY, LABEL_COMPONENT, LABEL_SIDE, RETRY, site_namespace
 from fedward_operator.site import isolation
 from fedward_operator.site.terms import Objection, risks
+from fedward_protocol.reasons import Reason
 
 if TYPE_CHECKING:
     from kubernetes.aio.client.configuration import Configuration
@@ -203,6 +204,7 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
         yield ObjectProblem(Level.WARNING, subject, reasons.TOKEN_SHORTENED, connected["message"], command)
     if kind == "sitepolicy":
         yield from (ObjectProblem(Level.WARNING, subject, *risk, command) for risk in _risks(found))
+    yield from _disk_shortage(found, subject, command)
     sites = [site for site in status_of_job(found).get("sites") or () if site.get("reason")]
     for each in _bad(conditions):
         if each["type"] == "Degraded" and sites:
@@ -245,6 +247,11 @@ def _next_command(found: Manifest, where: str) -> str:
     if found["kind"] == kinds.SITE_JOB.name and (retry := retry_command(found)):
         return f"{retry}  # once the cause is repaired"
     return f"kubectl describe {found['kind'].lower()} {found['metadata']['name']}{where}"
+
+
+def _disk_shortage(found: Manifest, subject: str, command: str) -> Iterator[ObjectProblem]:
+    if shortage := status_of_site_job(found).get("disk", {}).get("shortage"):
+        yield ObjectProblem(Level.WARNING, subject, Reason.CACHE_TOO_SMALL.value, shortage, command)
 
 
 def outdated_rights(sites: Sequence[Manifest], with_standby: Collection[str]) -> Iterator[ObjectProblem]:

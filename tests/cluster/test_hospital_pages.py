@@ -19,6 +19,7 @@ from tests.unit.operator.made_up_statistics import statistics
 from fedward_node.gateway.audit_log.audit import verify
 from fedward_node.gateway.integrity.continuity import VOLUMES_LOST
 from fedward_node.gateway.integrity.guarded_log import GuardedLog, Paths
+from fedward_operator import naming
 from fedward_protocol.datasets.inspection import Inspection, Report, unpack_statistics
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.site_events import LOG_BEGUN
@@ -84,6 +85,7 @@ def liver(north):
     job = federation.job("liver", [federation.site_name("north")], data={"dataset": "liver-ct"})
     volume = f"-{len(names(federation.hub, '/api/v1/persistentvolumes'))}"
     make_volume(federation.hub, federation.namespace, "liver-aggregator", volume)
+    make_volume(north.plane, NAMESPACE, naming.state(naming.site_job("liver", federation.namespace)), volume)
     make(federation.hub, collection, job)
     federation.wait_for_site("liver", reason="ApprovalPending")
     yield federation

@@ -45,7 +45,9 @@ class Cluster:
         for name in SYSTEM:
             add_node(self.plane, name, "a", "system")
         dataset = documented_policy()["datasets"][0] | {"namespaces": [federation.namespace], "until": "2999-12-31"}
-        self.site = federation.invite("north", documented_policy() | {"datasets": [dataset]})
+        policy = documented_policy() | {"datasets": [dataset]}
+        del policy["stateVolume"]  # this cluster provisions no volumes
+        self.site = federation.invite("north", policy)
         claim = dataset["volume"]["persistentVolumeClaim"]["claimName"]
         add_disk(self.plane, self.site, claim, "b")
         claims = f"/api/v1/namespaces/{self.site}/persistentvolumeclaims"

@@ -7,6 +7,8 @@ from datetime import timedelta
 
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import Toleration
+from fedward_operator.api.job.site_job import DiskInStatus
+from fedward_operator.site.disk import compare_disk
 from fedward_operator.site.placement import node_selector_of, priority_class_of
 
 
@@ -21,6 +23,8 @@ def resources(subject: Subject) -> str:
         parts.append(f"{cpu} CPU")
     if memory := requested.memory or (policy.limits.memory if policy else None):
         parts.append(f"{memory} of memory")
+    if disk := _disk(subject):
+        parts.append(f"about {disk.required} of disk space")
     if traffic := dict(subject.traffic):
         parts.append(f"each round {traffic['uploadPerSiteAndRound']} out and {traffic['downloadPerSiteAndRound']} in")
     else:
@@ -53,15 +57,21 @@ def placement(subject: Subject) -> Iterator[str]:
 
 
 def warnings(subject: Subject) -> Iterator[str]:
-    """Yield a warning for each request that the job gets only because the policy sets no limit."""
+    """Yield a warning of too little disk space, and of each request that the policy does not limit."""
     pod, policy = subject.pod_template, subject.policy
     if policy is None:
         return
+    if (disk := _disk(subject)) and disk.shortage:
+        yield f"Ask your administrator for disk space: {disk.shortage}."
     is_priority_open = policy.priority_class_name is None and policy.allowed_priority_classes is None
     if is_priority_open and (name := priority_class_of(policy, pod.priority_class_name)):
         yield f"With the priority class {name}, the job may evict your other work. Set allowedPriorityClasses."
     if pod.tolerations and policy.allowed_tolerations is None:
         yield "The job may run on nodes that you have reserved; see Placement. Set allowedTolerations."
+
+
+def _disk(subject: Subject) -> DiskInStatus | None:
+    return compare_disk(subject.plan, subject.site, subject.policy, subject.inspected) if subject.policy else None
 
 
 def _taints(toleration: Toleration) -> str:

@@ -276,12 +276,20 @@ class SiteJobStatusDict(TypedDict, total=False):
     retry: str
     requeued: RequeuedDict
     conditions: list[ConditionDict]
+    disk: DiskInStatusDict
 
 
 @final
 class ApprovalDict(TypedDict, total=False):
     user: str
     time: str
+
+
+@final
+class DiskInStatusDict(TypedDict, total=False):
+    required: str
+    available: str
+    shortage: str
 
 
 @final

@@ -30,11 +30,12 @@ def estimate(
 ) -> DurationInStatusDict | None:
     """Estimate a new plan's duration, traffic and disk space; None unless the work of every training site is known."""
     cores = float(parse_quantity(spec.resources.cpu or "0")) or GPU.cores
+    memory = int(parse_quantity(spec.resources.memory or "0")) or GPU.memory
     sites: dict[str, SiteEstimate] = {}
     speeds: dict[str, str] = {}
     needing_gpu = []
     for name in (each for each in plan.sites if each in statistics):
-        machine = Machine(name in with_gpu, cores)
+        machine = Machine(name in with_gpu, cores, memory)
         fewest = (min_cases or {}).get(name, 0)
         site = estimate_site(plan, statistics[name], machine, min_cases=fewest, is_external=plan.is_external(name))
         work = site_work(plan, statistics[name])

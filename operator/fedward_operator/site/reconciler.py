@@ -7,16 +7,16 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from typing import Any, cast
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import ValidationError
 
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.api.policy import InspectedDataset, SitePolicySpec
 from fedward_operator.api.turn import Turn
-from fedward_operator.api.typed_dicts import SiteJobStatusDict, StudyApprovalDict
+from fedward_operator.api.typed_dicts import DiskInStatusDict, SiteJobStatusDict, StudyApprovalDict
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
@@ -42,6 +42,7 @@ from fedward_operator.site.decide import (
     find_outcome,
     needs_approval,
 )
+from fedward_operator.site.disk import compare_disk
 from fedward_operator.site.isolation import TRAINER
 from fedward_operator.site.kept_studies import KeptStudies
 from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
@@ -52,6 +53,7 @@ from fedward_operator.site.status import build_status
 from fedward_operator.site.terms import find_refusal, offered_until
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.erasure import Cause
+from fedward_protocol.plan import Plan
 
 __all__ = [
     "ObservedSiteJob",
@@ -162,6 +164,7 @@ class SiteJobReconciler:
             status.update(self._scope_of_approval(job, cover))
         if (until := kept_until(job, policy, self._now())) is not None:
             status["offeredUntil"] = conditions.show_time(until)
+        status.update(self._disk(job, seen, decision.stage, policy))
         # All sites of a job wait for this one's admission.
         is_news = conditions.is_admitted(status["conditions"]) != conditions.is_admitted(
             job.status.get("conditions") or ()
@@ -174,6 +177,25 @@ class SiteJobReconciler:
             retry_s = (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
         timers_s = [each for each in (delayed_s, decision.again_s, retry_s, terms_s, expiry_s) if each is not None]
         return min([*timers_s, *self._deadlines_s(name, status)], default=None)
+
+    def _disk(
+        self, job: SiteJobView, seen: ObservedSiteJob, stage: SiteJobStage, policy: SitePolicySpec | None
+    ) -> SiteJobStatusDict:
+        """Return the status's field `disk` for a job that waits or runs, if its need is known."""
+        if policy is None or stage not in (SiteJobStage.WAITING, SiteJobStage.RUNNING):
+            return {}
+        results = (each for view in self._caches.policies.values() for each in view.status.get("datasets") or ())
+        result = next((each for each in results if each["name"] == seen.spec.dataset), None)
+        if result is None:
+            return {}
+        claim = self._caches.claims.get((self._settings.namespace, naming.state(job.name)))
+        try:
+            plan = Plan.parse(seen.spec.plan.encode())
+        except ValueError:
+            return {}  # the admission reports that
+        inspected = InspectedDataset.model_validate(result)
+        disk = compare_disk(plan, seen.spec.site, policy, inspected, claim.size if claim else None)
+        return {"disk": cast(DiskInStatusDict, disk.as_stored())} if disk else {}
 
     def _scope_of_approval(self, job: SiteJobView, cover: StudyApprovalDict | None) -> SiteJobStatusDict:
         """Return the fields of an approved job's status that say how far its approval goes, and where it comes from."""

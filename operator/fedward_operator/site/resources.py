@@ -14,6 +14,7 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from fedward_autoconfig.footprint import CACHE_SHARE
 from fedward_operator import naming
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec
@@ -330,14 +331,14 @@ def _environment(admitted: Admitted, policy: SitePolicySpec, claim: StateVolume 
         yield {"name": "FEDWARD_GPUS", "value": str(sum(admitted.gpus.values()))}
     if size := claim.size if claim else admitted.resources.get("ephemeral-storage"):
         # The free space that a pod sees may be the node's. The other half is for models and checkpoints.
-        yield {"name": "FEDWARD_CACHE_BYTES", "value": str(int(parse_quantity(size) / 2))}
+        yield {"name": "FEDWARD_CACHE_BYTES", "value": str(int(CACHE_SHARE * int(parse_quantity(size))))}
     # Even an emptyDir outlasts the training program, which starts again after a crash or an opt-out.
     yield {"name": "FEDWARD_CACHE_FOLDER", "value": "/state/cases"}
     # The default claim holds only a few CTs. A hospital that names a volume may want no scan anywhere else.
     if claim and policy.state_volume is None:
         yield {"name": "FEDWARD_CACHE_OVERFLOW_FOLDER", "value": TMP}
         if size := admitted.resources.get("ephemeral-storage"):
-            yield {"name": "FEDWARD_CACHE_OVERFLOW_BYTES", "value": str(int(parse_quantity(size) / 2))}
+            yield {"name": "FEDWARD_CACHE_OVERFLOW_BYTES", "value": str(int(CACHE_SHARE * int(parse_quantity(size))))}
 
 
 def _resources(admitted: Admitted) -> Manifest:

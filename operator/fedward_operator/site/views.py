@@ -89,6 +89,7 @@ class OwnedView:
     renew_after: str
     uid: str = ""
     deleting: bool = False
+    size: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,6 +167,7 @@ def view_owned(item: Manifest) -> OwnedView:
         renew_after=annotations.get(naming.RENEW_AFTER, ""),
         uid=metadata.get("uid", ""),
         deleting="deletionTimestamp" in metadata,
+        size=item.get("spec", {}).get("resources", {}).get("requests", {}).get("storage"),
     )
 
 

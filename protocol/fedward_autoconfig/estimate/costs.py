@@ -10,6 +10,8 @@ import math
 from dataclasses import dataclass
 
 from fedward_autoconfig.footprint import (
+    PREPARATION_SHARE,
+    TRAINER_BYTES,
     Footprint,
     ScanSize,
     classification_footprint,
@@ -49,15 +51,21 @@ _LEAST_FRACTION = 0.01
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A trainer's hardware. The default number of cores is that of the manual's policy."""
+    """A trainer's hardware. The default cores and memory are those of the manual's policy."""
 
     has_gpu: bool
     cores: float = 3
+    memory: int = 12 * 2**30
 
     @property
     def speedup(self) -> float:
         """How many times faster than one core all cores run a network."""
         return min(self.cores, MOST_SPEEDUP)
+
+    def scans_at_once(self, footprint: Footprint) -> float:
+        """Return how many scans are preprocessed side by side: one on each core, as far as the memory allows."""
+        fitting = PREPARATION_SHARE * (self.memory - TRAINER_BYTES) // footprint.preparing
+        return min(self.cores, max(1, fitting))
 
 
 GPU = Machine(has_gpu=True)
@@ -91,7 +99,8 @@ def site_costs(plan: Plan, site: Statistics, machine: Machine) -> Costs | None:
     sample_s = _segmentation_seconds(plan, site) if _segments(plan) else _classification_seconds(plan, site)
     if sample_s is None and not machine.has_gpu:
         return None
-    preparation_s = case_footprint(plan, site).cpu_s / machine.cores
+    footprint = case_footprint(plan, site)
+    preparation_s = footprint.cpu_s / machine.scans_at_once(footprint)
     if sample_s is not None and trains_only_a_linear_head(plan):
         features_s = sample_s / (_GPU_SPEEDUP if machine.has_gpu else machine.speedup)
         scoring_s = features_s if plan.model.is_probe else 0  # a classifier keeps the features of all cases

@@ -18,6 +18,7 @@ from fedward_autoconfig.estimate.costs import (
 )
 from fedward_autoconfig.segmentation.transfers import transfer_seconds
 from fedward_protocol.datasets.patient_split import estimate_training
+from fedward_protocol.datasets.split_sizes import split_sizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.datasets.validation_sample import sample_size
 from fedward_protocol.plan import Plan
@@ -183,12 +184,9 @@ def round_steps(plan: Plan, site: Statistics) -> int:
 def _expected_cases(plan: Plan, site: Statistics, min_cases: int, *, is_external: bool) -> CaseCounts:
     if is_external:
         return CaseCounts(training=0, validation=0, sampled=0, test=site.cases)
-    data = plan.data
-    validation = round(data.validation_fraction * site.cases)
-    sampled = validation
+    sizes = split_sizes(site.patients, plan.data, min_cases)
+    sampled = sizes.validation
     if plan.compares_on_samples:
-        patients = max(1, round(data.validation_fraction * site.patients))
-        share = sample_size(patients, plan.evaluation.sample_fraction or 1, min_cases) / patients
-        sampled = round(share * validation)
-    training = estimate_training(site.cases, data.validation_fraction + data.test_share)
-    return CaseCounts(training, validation, sampled, round(data.test_share * site.cases))
+        sampled = sample_size(sizes.validation, plan.evaluation.sample_fraction or 1, min_cases)
+    patients = (sizes.training, sizes.validation, sampled, sizes.test)
+    return CaseCounts(*(round(count * site.cases / site.patients) for count in patients))

@@ -447,6 +447,24 @@ spec:
                       description: Explanation
                       default: ''
                       maxLength: 8192
+              disk:
+                type: object
+                description: Need and room, if the need is known; stays at the hospital
+                required:
+                - required
+                properties:
+                  required:
+                    type: string
+                    description: The estimated size of a volume that holds all preprocessed scans
+                    maxLength: 2048
+                  available:
+                    type: string
+                    description: The size that the policy provides; left out if it sets none
+                    maxLength: 2048
+                  shortage:
+                    type: string
+                    description: Cause and remedy, if the training scans may not fit
+                    maxLength: 2048
         required:
         - spec
         x-kubernetes-validations:

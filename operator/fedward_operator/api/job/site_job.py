@@ -77,6 +77,14 @@ class StudyApproval(Resource):
     until: str = Field(max_length=10, description="Last day (UTC) of the approval")
 
 
+class DiskInStatus(Resource):
+    """The disk space that a job needs at a hospital, and what its trainer gets."""
+
+    required: Sentence = Field(description="The estimated size of a volume that holds all preprocessed scans")
+    available: Sentence | None = Field(None, description="The size that the policy provides; left out if it sets none")
+    shortage: Sentence | None = Field(None, description="Cause and remedy, if the training scans may not fit")
+
+
 class SiteJobStatus(deprecated.SiteJobStatusFields):
     """The site's decision, and the state of its trainer."""
 
@@ -113,3 +121,4 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
     retry: str | None = Field(None, max_length=256, description="Last handled value of the annotation fedward.io/retry")
     requeued: Requeued | None = Field(None, description="Set from a failed start until the trainer runs")
     conditions: Conditions = ()
+    disk: DiskInStatus | None = Field(None, description="Need and room, if the need is known; stays at the hospital")

@@ -7,12 +7,16 @@ from datetime import timedelta
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource, site_job, stored
+from tests.unit.autoconfig import factories
+from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, plan_for, policy, resource, site_job, stored
 
+from fedward_cli.study import demands
+from fedward_cli.study.subject import Subject
 from fedward_operator import naming
-from fedward_operator.api.policy import Volume
+from fedward_operator.api.policy import InspectedDataset, Volume
 from fedward_operator.api.turn import Turn
 from fedward_operator.conditions import StatusWriter
+from fedward_operator.diagnosis import diagnose
 from fedward_operator.kube.kinds import SITE_JOB
 from fedward_operator.pods import JobView, view_pod
 from fedward_operator.site.admission import Admitted, Pending, Rejected, approval_digest
@@ -24,6 +28,7 @@ from fedward_operator.site.reconciler import (
     build_status,
     decide,
 )
+from fedward_protocol.plan import Data, Training
 
 DIGEST = "a" * 64
 JOB = JobView("n", "t", "u", "o", ("", ""), 2, complete=False, failed=None, deleting=False, basis="")
@@ -378,3 +383,46 @@ def test_a_trainer_that_its_node_keeps_stopping_fails_after_twenty_replacements(
     assert states == ["Waiting"] * 20 + ["Failed"]
     assert decide(seen).reason.reason == "RestartedTooOften"
     assert "replacements" not in status_for_hub(seen.status, 1)
+
+
+@pytest.mark.parametrize(
+    ("cases", "storage", "claim", "required", "is_short"),
+    [
+        # A scan takes 0.25 GiB, and a volume 2.2 times that. Four in five train.
+        (301, {}, None, "166Gi", True),
+        (301, {"stateVolume": {"size": "30Gi"}}, None, "166Gi", True),
+        (301, {"stateVolume": {"size": "140Gi"}}, None, "166Gi", False),
+        (301, {"stateVolume": {"size": "166Gi"}}, "30Gi", "166Gi", True),
+        (301, {"limits": {"ephemeralStorage": "166Gi"}}, None, "166Gi", False),
+        (301, {"stateVolume": {"enabled": False, "size": "1Ti"}}, None, "166Gi", True),
+        (15, {}, None, "9Gi", False),
+    ],
+)
+async def test_status_review_and_doctor_name_a_shortage_of_disk_space_before_the_approval(
+    caches, cases, storage, claim, required, is_short
+):
+    plan = plan_for(data=Data(dataset="brats", modalities=["ct"]), training=Training(patch=[128] * 3))
+    statistics = factories.site((512, 512, 512), cases=cases, channels=["ct"])
+    inspected = InspectedDataset(name="brats", basis="0" * 32, shared={"name": "brats", "statistics": statistics})
+    rules = policy(approval="manual", **storage)
+    caches.policies.put(resource("policy", rules) | {"status": {"datasets": [inspected.as_stored()]}})
+    job = resource("brain", site_job(plan))
+    caches.site_jobs.put(job)
+    if claim:
+        metadata = {"namespace": "fedward", "name": naming.state("brain")}
+        caches.claims.put(stored({"metadata": metadata, "spec": {"resources": {"requests": {"storage": claim}}}}))
+    api = Api()
+
+    site = reconciler(api, caches)
+    for _ in range(2):  # a status that is no news is written with a delay
+        await site.reconcile("brain")
+
+    _, status = api.status()
+    assert status["disk"]["required"] == required
+    assert (required in status["disk"].get("shortage", "")) == is_short
+    assert required not in json.dumps(status_for_hub(status, 1))
+    problems = diagnose([job | {"kind": "SiteJob", "status": status}])
+    assert any(each.reason == "CacheTooSmall" and required in each.message for each in problems) == is_short
+    subject = Subject(plan, "north", rules, None, site_job().resources, "", inspected=inspected)
+    assert required in demands.resources(subject)
+    assert any(required in each for each in demands.warnings(subject)) == (is_short and not claim)
