@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_cli.study.subject import Subject
 from fedward_operator.hub.withheld_scores import Outlook
+from fedward_protocol.datasets.split_sizes import split_sizes
 
 
 def describe_split(subject: Subject) -> str | None:
@@ -26,7 +27,9 @@ def describe_split(subject: Subject) -> str | None:
         if answer.is_negative:
             sentences.append(f"No {split} score leaves your site ({answer.cause})")
     if size.counted is None:
-        sentences.append("A declared or earlier split, opt-outs and near-duplicates can change these numbers")
+        sentences.append("If your dataset has its own split, that applies instead")
+    if subject.split is None:
+        sentences.append("A continued job or study keeps its split. Excluded cases and near-duplicates can shift it")
     return ". ".join(sentences)
 
 
@@ -51,5 +54,11 @@ def _own_size(subject: Subject) -> SiteSize | None:
         return None  # such code can split as it likes
     if subject.policy is None or subject.inspected is None or not subject.inspected.patients:
         return None
-    patients = subject.split.patients if subject.split else subject.inspected.patients
-    return SiteSize(patients, subject.policy.privacy.min_cases, counted=subject.split)
+    min_cases = subject.policy.privacy.min_cases
+    patients = subject.inspected.patients
+    if subject.plan.is_external(subject.site):
+        return SiteSize(patients, min_cases)
+    counted = subject.split
+    if counted is None and subject.inspected.declared_split:
+        counted = split_sizes(patients, subject.plan.data, min_cases, subject.inspected.declared_split)
+    return SiteSize(counted.patients if counted else patients, min_cases, counted=counted)

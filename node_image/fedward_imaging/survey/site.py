@@ -23,7 +23,7 @@ from fedward_imaging.datasets.incomplete import (
 from fedward_imaging.datasets.inspection import count_files
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.near_copies.cases import NearCopies
-from fedward_imaging.datasets.opening import open_dataset, recorded_reader
+from fedward_imaging.datasets.opening import CheckedDataset, DeclaredCase, open_dataset, recorded_reader
 from fedward_imaging.datasets.record.entries import open_record
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.selection import Selection
@@ -51,7 +51,7 @@ from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.pools import is_pool, read_pool
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.datasets.split_sizes import SplitSizes
+from fedward_protocol.datasets.split_sizes import DeclaredSplit, SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -99,6 +99,7 @@ class Survey:
         near_copies: the signatures of the scans and their similar pairs, which stay at the site too.
         class_patients: the patients of `statistics` by target and class, including classes that must not be named.
         split: the number of patients in each split, which stays at the site too.
+        declared_split: the same by the dataset's own split, whatever the job.
     """
 
     inspection: Inspection
@@ -117,6 +118,7 @@ class Survey:
     class_patients: dict[tuple[str, str], int] = field(default_factory=dict)
     near_copies: NearCopies = field(default_factory=NearCopies)
     split: SplitSizes | None = None
+    declared_split: DeclaredSplit | None = None
 
 
 def survey(
@@ -216,7 +218,8 @@ def survey(
     problems = problems_of(checked.read, folder.unopened)
     placed = [(each.case, each.split) for each in checked.used]
     patient_of = {each.case.name: each.patient for each in checked.cases}
-    tests = {each.case.name for each in dataset.declared() if each.split == TEST}
+    declared = dataset.declared()
+    tests = {each.case.name for each in declared if each.split == TEST}
     sizes = Counter(split for _, split in {(each.patient, each.split) for each in checked.used})
     return Survey(
         inspection=checked.counts(),
@@ -234,8 +237,16 @@ def survey(
         declares_patients=all(has_declared_patient(case, folder, data) for case, _ in placed),
         near_copies=checked.near_copies,
         split=SplitSizes(sizes[TRAINING], sizes[VALIDATION], sizes[TEST]),
+        declared_split=_count_declared(checked, declared),
         declared_tests=sum(each.is_usable and each.case.name in tests for each in checked.read),
     )
+
+
+def _count_declared(checked: CheckedDataset[_Measured], declared: Sequence[DeclaredCase]) -> DeclaredSplit:
+    pairs = zip(checked.cases, declared, strict=False)  # the separate test scans come last, and no job uses them
+    patients = {(each.patient, own.split) for each, own in pairs if each.checked.is_usable}
+    sizes = Counter(split for _, split in patients)
+    return DeclaredSplit(training=sizes[TRAINING], validation=sizes[VALIDATION], test=sizes[TEST], drawn=sizes[None])
 
 
 def _measure_for(folder: Folder, labels: Sequence[str]) -> Measure[_Measured]:

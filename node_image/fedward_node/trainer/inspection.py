@@ -113,6 +113,7 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
         found.patients,
         found.small_groups,
         declares_patients=found.declares_patients,
+        declared_split=found.declared_split,
     )
 
 

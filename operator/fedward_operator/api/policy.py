@@ -30,6 +30,7 @@ from fedward_operator.api.inheritance import inherit
 from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_operator.api.site import Warnings
 from fedward_protocol.datasets.inspection import Count, OptOutCheck, Problem
+from fedward_protocol.datasets.split_sizes import DeclaredSplit
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name, SharedNoise
@@ -501,6 +502,7 @@ class InspectedDataset(Resource):
     declares_patients: bool | None = Field(
         None, description="False if cases count as patients for lack of a declaration"
     )
+    declared_split: DeclaredSplit | None = Field(None, description="Patients by the dataset's own split; never shared")
     labelled: Count | None = Field(None, description="Cases with a readable label map")
     complete: Count | None = Field(None, description="Cases without problems")
     problems: dict[Problem, Count] | None = Field(

@@ -361,6 +361,7 @@ class InspectedDatasetDict(TypedDict, total=False):
     cases: int
     patients: int
     declaresPatients: bool
+    declaredSplit: dict[str, Any]
     labelled: int
     complete: int
     problems: dict[str, int]

@@ -235,6 +235,7 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
         cases=found.cases,
         patients=report.patients,
         declares_patients=report.declares_patients,
+        declared_split=report.declared_split,
         labelled=found.labelled,
         complete=found.complete,
         problems=found.problems or None,

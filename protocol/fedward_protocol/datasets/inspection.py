@@ -13,6 +13,7 @@ from typing import Annotated, Any
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.split_sizes import DeclaredSplit
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
 from fedward_protocol.reasons import Reason
 
@@ -130,6 +131,7 @@ class Report:
         opt_outs: how many lines of the opt-out lists match the dataset's patients; None from a trainer image before
             0.4.
         declares_patients: whether the dataset declares each case's patient; None from a trainer image before 0.7.
+        declared_split: the patients by the dataset's own split; None from a trainer image before 0.10.
     """
 
     inspection: Inspection
@@ -139,6 +141,7 @@ class Report:
     small_groups: tuple[str, ...] = ()
     opt_outs: OptOutCheck | None = None
     declares_patients: bool | None = None
+    declared_split: DeclaredSplit | None = None
 
     def parts(self) -> list[str]:
         """Serialise the report, and cut the text into pieces that each fit a Kubernetes termination message.
@@ -153,6 +156,8 @@ class Report:
             groups = (groups or "\n") + f"\n{json.dumps(self.opt_outs.model_dump(exclude_defaults=True))}"
         if self.declares_patients is not None and self.patients is not None:
             groups += ("\n" if self.opt_outs else "\n\n") + json.dumps(self.declares_patients)
+            if self.declared_split is not None:
+                groups += f"\n{self.declared_split.model_dump_json(exclude_defaults=True)}"
         if len(text) + len(packed) + len(groups) <= REPORT_PARTS * LONGEST_REPORT:
             text += packed
         text += groups
@@ -161,7 +166,7 @@ class Report:
     @classmethod
     def read(cls, text: str) -> Report | None:
         """Parse the concatenated termination messages of an inspection, which may hold only counts; None if invalid."""
-        first, second, third, fourth, fifth, sixth, *_ = [*text.split("\n"), "", "", "", "", ""]
+        first, second, third, fourth, fifth, sixth, seventh, *_ = [*text.split("\n"), "", "", "", "", "", ""]
         inspection = Inspection.read(first)
         if inspection is None:
             return None
@@ -180,7 +185,12 @@ class Report:
             return cls(inspection, known, unpack_statistics(third), opt_outs=opt_outs)
         small_groups = tuple(code for code in codes if code in (*NoticeCode, *Problem))
         declares_patients = {"true": True, "false": False}.get(sixth)
-        return cls(inspection, known, unpack_statistics(third), patients, small_groups, opt_outs, declares_patients)
+        try:
+            declared_split = DeclaredSplit.model_validate_json(seventh)
+        except ValueError:
+            declared_split = None
+        statistics = unpack_statistics(third)
+        return cls(inspection, known, statistics, patients, small_groups, opt_outs, declares_patients, declared_split)
 
 
 def show_counts(counts: Mapping[str, int]) -> str:

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pydantic import Field
+
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.statistics import Count
+from fedward_protocol.plan.base import Frozen
 from fedward_protocol.plan.data import Data
 
 
@@ -21,29 +25,47 @@ class SplitSizes:
         return self.training + self.validation + self.test
 
 
-def split_sizes(patients: int, data: Data, min_cases: int = 0) -> SplitSizes:
-    """Return the sizes of the split that a new job draws at a training site.
+class DeclaredSplit(Frozen):
+    """The usable patients of a dataset by the split that it declares for them. The counts stay at the hospital."""
 
-    They are exact unless the dataset declares a split, or has near-duplicates, unusable cases or opt-outs.
+    training: Count = Field(0, description="Patients listed for training")
+    validation: Count = Field(0, description="Patients listed for validation")
+    test: Count = Field(0, description="Patients listed for the test")
+    drawn: Count = Field(0, description="Patients whose split each job draws")
+
+
+def split_sizes(patients: int, data: Data, min_cases: int = 0, declared: DeclaredSplit | None = None) -> SplitSizes:
+    """Return the sizes of the split that a new job has at a training site.
+
+    They are exact unless the dataset has near-duplicates, unusable cases or opt-outs.
 
     Args:
         patients: The number of the site's patients.
         data: The `data` section of the job.
         min_cases: The `minCases` of the hospital's policy.
+        declared: The dataset's own split. Without it, all `patients` are drawn.
     """
-    wanted_validation = round(data.withheld_from_test * patients)
+    declared = declared or DeclaredSplit.model_construct(drawn=patients)  # a forecast may exceed the largest count
+    available = declared.training + declared.drawn
+    validation = _some_but_not_all(round(data.withheld_from_test * declared.drawn), declared.drawn)
+    test = 0
     if data.fold:
-        start = _patients_in_folds(patients, data.fold.number - 1, data.fold.count)
-        end = _patients_in_folds(patients, data.fold.number, data.fold.count)
-        test = min(end - start, max(patients - 1, 0))
-        validation = _some_but_not_all(wanted_validation, patients - test)
-    else:
-        validation = _some_but_not_all(wanted_validation, patients)
-        test = _some_but_not_all(round(data.test_share * patients), patients - validation) if data.test_share else 0
+        start = _patients_in_folds(available, data.fold.number - 1, data.fold.count)
+        end = _patients_in_folds(available, data.fold.number, data.fold.count)
+        test = min(end - start, max(available - 1, 0))
+        validation = min(validation, max(available - test - 1, 0))
+    elif data.test_fraction and not declared.test:
+        wanted = round(data.test_fraction * (available + declared.validation))
+        test = _some_but_not_all(wanted, available - validation)
     if not data.validation_fraction:
         validation = 0
-    drawn = SplitSizes(patients - validation - test, validation, test)
-    return fit_sizes(drawn, min_cases) if data.fits_split else drawn
+    training = available - validation - test
+    if data.test_fraction:
+        test += declared.test
+    sizes = SplitSizes(training, validation + declared.validation, test)
+    if not data.fits_split:
+        return sizes
+    return fit_sizes(sizes, min_cases, keeps_validation=declared.validation > 0, keeps_test=declared.test > 0)
 
 
 def fit_sizes(

@@ -1078,6 +1078,34 @@ spec:
                     declaresPatients:
                       type: boolean
                       description: False if cases count as patients for lack of a declaration
+                    declaredSplit:
+                      type: object
+                      description: Patients by the dataset's own split; never shared
+                      properties:
+                        training:
+                          type: integer
+                          description: Patients listed for training
+                          default: 0
+                          minimum: 0
+                          maximum: 10000000
+                        validation:
+                          type: integer
+                          description: Patients listed for validation
+                          default: 0
+                          minimum: 0
+                          maximum: 10000000
+                        test:
+                          type: integer
+                          description: Patients listed for the test
+                          default: 0
+                          minimum: 0
+                          maximum: 10000000
+                        drawn:
+                          type: integer
+                          description: Patients whose split each job draws
+                          default: 0
+                          minimum: 0
+                          maximum: 10000000
                     labelled:
                       type: integer
                       description: Cases with a readable label map

@@ -77,12 +77,18 @@ def test_a_site_that_cannot_train_stops_only_a_job_whose_quorum_needs_it(root):
 
 
 @pytest.mark.parametrize(
-    ("patients", "numbers", "warns"),
-    [(16, "11 for training, 0 for validation and 5 for the test", False), (4, "4 for training, 0", True)],
+    ("patients", "declared", "numbers", "warns"),
+    [
+        (16, {"training": 4, "validation": 5, "test": 7}, "4 for training, 5 for validation and 7", True),
+        (16, {"drawn": 16}, "11 for training, 0 for validation and 5 for the test", False),
+        (4, None, "4 for training, 0", True),
+    ],
 )
-def test_a_review_has_the_hospitals_own_numbers(root, patients, numbers, warns):
+def test_a_review_has_the_hospitals_own_numbers(root, patients, declared, numbers, warns):
     job = configure_job(job_at(root, ["south"]), print)
-    inspected = InspectedDataset(name="data", basis="0" * 32, complete=patients, patients=patients)
+    inspected = InspectedDataset(
+        name="data", basis="0" * 32, complete=patients, patients=patients, declared_split=declared
+    )
     page = review(Subject(job.plan(), "south", job.policies["south"].spec, None, Resources(), "", inspected=inspected))
     assert numbers in dict(page.facts)["Your split"]
     assert any("cannot take part" in each for each in page.warnings) == warns

@@ -11,7 +11,9 @@ from fedward.job_file import Job
 from fedward.splits import parts_of
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.survey import survey
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
+from fedward_protocol.datasets.inspection import Report
 from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
 from fedward_protocol.plan import Data
 
@@ -66,6 +68,24 @@ def test_a_declared_split_keeps_its_patients(tmp_path):
     root = nnunet(tmp_path, NAMES)
     (root / "split.json").write_text(json.dumps({"test": NAMES[:3], "validation": NAMES[3:5], "training": NAMES[5:]}))
     assert splits_of_task(root, plan_with()) == ["test"] * 3 + ["validation"] * 2 + ["training"] * 11
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("listed", [{"test": NAMES[:2]}, {"validation": NAMES[:2], "training": NAMES[2:14]}])
+def test_an_inspections_counts_give_the_sizes_of_a_declared_split(tmp_path, listed):
+    root = nnunet(tmp_path, NAMES)
+    (root / "split.json").write_text(json.dumps(listed))
+    found = survey(root)
+    sent = Report(
+        found.inspection, patients=found.patients, declares_patients=False, declared_split=found.declared_split
+    )
+    report = Report.read("".join(sent.parts()))
+    fold = {"test_fraction": None, "fold": {"number": 1, "count": 3}}
+    for changes in ({}, {"fit_split": None}, {"test_fraction": None}, fold):
+        plan = plan_with(**changes)
+        drawn = Counter(splits_of_task(root, plan))
+        expected = SplitSizes(drawn["training"], drawn["validation"], drawn["test"])
+        assert split_sizes(report.patients, plan.data, 5, report.declared_split) == expected
 
 
 def test_a_fold_keeps_its_patients(tmp_path):
