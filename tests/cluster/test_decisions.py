@@ -5,13 +5,14 @@ import zlib
 
 import pytest
 from hack.federation.commands import fedward, run_kubectl
-from hack.federation.operators import POLICY, grant, jobs, read_secret, site_jobs
+from hack.federation.operators import GROUP, POLICY, end_pod, grant, jobs, make, make_volume, read_secret, site_jobs
 from hack.kube.control_plane import free_ports
 from hack.kube.waiting import wait_until
 from tests import tutorials
 from tests.cluster.test_site_policy import APPROVER
 
 from fedward_node.gateway.audit_log.audit import read_records
+from fedward_node.trainer.main import EXIT_NEEDS_APPROVAL
 from fedward_operator.naming import APPROVED_STUDY
 
 pytestmark = pytest.mark.cluster
@@ -155,10 +156,23 @@ def test_one_approval_covers_a_study_until_the_hospital_ends_it(federation, star
 
     assert run_kubectl(federation.hub, "delete", "fjob", "first", "-n", federation.namespace).returncode == 0
     wait_until("the approved job is deleted", lambda: metadata["name"] not in site_jobs(hospital, north))
-    federation.submit("first", [north], **study)
+    make_volume(federation.hub, federation.namespace, "first-aggregator", "-again")
+    again = federation.job("first", [north], **study)
+    make(federation.hub, f"{GROUP}/namespaces/{federation.namespace}/federatedjobs", again)
     wait_until("a job of the same name arrives", lambda: metadata["name"] in site_jobs(hospital, north))
     wait_until("it is covered", lambda: "coveredBy" in federation.site_job("first", north).get("status", {}))
     assert "fedward decline study-" in as_ann("approve")
+
+    reseeded = federation.site_job("reseeded", north)["metadata"]["name"]
+    its_pods = f"/api/v1/namespaces/{north}/pods?labelSelector=fedward.io/site-job={reseeded}"
+
+    def running():
+        return [each for each in hospital.request("GET", its_pods)["items"] if each["status"]["phase"] == "Running"]
+
+    (pod,) = wait_until("a covered job's pod runs", running)
+    end_pod(hospital, pod, EXIT_NEEDS_APPROVAL)
+    federation.wait_for_site("reseeded", reason="ApprovalPending")
+    assert "heldOutChangedSince" in federation.site_job("reseeded", north)["status"]
 
     follow(decline, "longer", "--reason=the vote has expired")
     wait_until("no trainer", with_trainers, is_it=lambda found: not found)
