@@ -128,17 +128,22 @@ def pairwise(site: str, private: bytes, others: Mapping[str, bytes], context: by
     return [Mask(agree(private, public, context), other < site) for other, public in others.items() if other != site]
 
 
-def exponents(model: TensorFile, plan: Plan | None = None, *, has_fine_ranges: bool = False) -> list[int]:
+def exponents(
+    model: TensorFile, plan: Plan | None = None, *, has_fine_ranges: bool = False, has_wide_biases: bool = False
+) -> list[int]:
     """Return for each tensor the exponent e of its fixed-point range: an update's values must lie within ±2^e.
 
     The ranges of an open round are computed again after a restart, also by a later release, so they must never change
-    without a new argument. `has_fine_ranges` is false for a round that version 0.8 or an earlier one has opened.
+    without a new argument. `has_fine_ranges` is false for a round that version 0.8 or an earlier one has opened,
+    and `has_wide_biases` for one of version 0.9 or earlier.
     """
     layout = model.layout.encoded("fp32")
     private = plan.training.differential_privacy if plan else None
     if private and private.shared_noise:
         return [SHARED_NOISE_EXPONENT] * len(layout.specs)
-    largest = {spec.name: _least_magnitude(spec.name, layout, has_fine_ranges) for spec in layout.specs}
+    largest = {
+        spec.name: _least_magnitude(spec.name, layout, has_fine_ranges, has_wide_biases) for spec in layout.specs
+    }
     for name, start, stop in blocks(layout):
         values = model.read(name, start, stop)
         largest[name] = max(largest[name], float(values.max()), -float(values.min()))
@@ -146,8 +151,11 @@ def exponents(model: TensorFile, plan: Plan | None = None, *, has_fine_ranges: b
     return [math.ceil(math.log2(value)) + headroom for value in largest.values()]
 
 
-def _least_magnitude(name: str, layout: Layout, has_fine_ranges: bool) -> float:
+def _least_magnitude(name: str, layout: Layout, has_fine_ranges: bool, has_wide_biases: bool) -> float:
     """Return the magnitude that sets a tensor's range while its own values are smaller."""
+    if has_wide_biases and name.endswith(".bias"):
+        # A bias starts at zero, and SGD with nnU-Net's momentum can move it by nearly 3 in a long first round.
+        return 1.0
     if not name.endswith(STATISTICS) or name in PROFILES:
         return 0.125
     # A wider range would round a pretrained encoder's smallest variances by as much as their own size.

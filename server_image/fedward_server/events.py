@@ -161,6 +161,8 @@ class MaskingStepClosed(Event):
     step: int
     has_fine_ranges: bool = False
     """Whether an aggregator of version 0.9 or later has closed the step, which selects the fixed-point ranges."""
+    has_wide_biases: bool = False
+    """The same for version 0.10 or later."""
 
 
 class UpdateArrived(Event):

@@ -14,7 +14,6 @@ from pathlib import Path
 
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.secure_aggregation import exponents
 from fedward_protocol.tensors import Layout, TensorFile
 from fedward_protocol.tied_tensors import unsent_aliases
 from fedward_server import events
@@ -70,7 +69,7 @@ class Job:
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
         self._aliases: Sequence[str] | None = None
-        self._exponents: tuple[tuple[int, bool] | None, Sequence[int]] = (None, ())
+        self._exponents: tuple[tuple[int, bool, bool] | None, Sequence[int]] = (None, ())
 
     @property
     def plan(self) -> Plan:
@@ -105,11 +104,11 @@ class Job:
         masking, model = self.state.masking, self.state.latest
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
-        is_fine = masking.has_fine_ranges
-        if self._exponents[0] != (model.round, is_fine):
+        key = (model.round, masking.has_fine_ranges, masking.has_wide_biases)
+        if self._exponents[0] != key:
             path = self.models.path(model.round)
-            ranges = await asyncio.to_thread(lambda: exponents(TensorFile(path), self.plan, has_fine_ranges=is_fine))
-            self._exponents = ((model.round, is_fine), ranges)
+            ranges = await asyncio.to_thread(lambda: masking.exponents(TensorFile(path), self.plan))
+            self._exponents = (key, ranges)
         return self._exponents[1]
 
     async def record(self, make_event: Callable[[JobState, float], events.AnyEvent | None]) -> None:

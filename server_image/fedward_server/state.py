@@ -15,6 +15,8 @@ from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.overall import WITHHELD, is_gain, is_kept
 from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.secure_aggregation import exponents
+from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.scores import Evaluated, combine, thresholds
@@ -111,7 +113,11 @@ class Masking:
     posts: Mapping[int, Mapping[str, events.MaskingPosted]] = field(default_factory=dict)
     """The sites' answers, by step and then by site."""
     has_fine_ranges: bool = False
-    """The argument of `secure_aggregation.exponents` for the ranges that the sites have received."""
+    has_wide_biases: bool = False
+
+    def exponents(self, model: TensorFile, plan: Plan) -> list[int]:
+        """Return the fixed-point ranges that the sites receive, by the rules of the release that first sent them."""
+        return exponents(model, plan, has_fine_ranges=self.has_fine_ranges, has_wide_biases=self.has_wide_biases)
 
     def received(self, step: int) -> dict[str, bytes]:
         """Return the message that each site has sent in a step of the secure aggregation, by site."""
@@ -123,9 +129,10 @@ class Masking:
 
     def after(self, closed: events.MaskingStepClosed) -> Masking:
         """Return a copy of this state in which the next step is open."""
-        step = closed.step + 1
-        has_fine_ranges = closed.has_fine_ranges if step == Step.MASK else self.has_fine_ranges
-        return replace(self, step=step, opened_at=closed.at, has_fine_ranges=has_fine_ranges)
+        opened = replace(self, step=closed.step + 1, opened_at=closed.at)
+        if opened.step != Step.MASK:
+            return opened
+        return replace(opened, has_fine_ranges=closed.has_fine_ranges, has_wide_biases=closed.has_wide_biases)
 
 
 @dataclass(frozen=True, slots=True)

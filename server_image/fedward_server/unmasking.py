@@ -48,7 +48,7 @@ class UnmaskedMean:
         self._model = model
         self._aliases = unsent_aliases(model.layout, plan.model)
         self._files = [open_update(path, model.layout, "fp32") for _, path in arrived]
-        ranges = secagg.exponents(model, plan, has_fine_ranges=masking.has_fine_ranges)
+        ranges = masking.exponents(model, plan)
         self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges)
         first = arrived[0][0]
         context = secagg.round_context(plan, first.attempt, first.round)

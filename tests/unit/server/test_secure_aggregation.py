@@ -8,13 +8,14 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from tests.unit.node.factories import make_plan
 from tests.unit.server.aggregator_bench import DAY, FEDERATION, REF, Bench, ManualClock, SiteClient, update
 
 from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import FedAvg, Rounds
 from fedward_protocol.reasons import Reason
-from fedward_protocol.tensors import TensorFile, encode_update, read_tensors
+from fedward_protocol.tensors import TensorFile, encode_update, read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events, state
 
@@ -118,3 +119,12 @@ def test_a_round_keeps_the_ranges_that_an_earlier_release_has_sent():
     later = events.MaskingStepClosed(at=2, step=pb.MaskingStep.CHECK_CONSISTENCY, has_fine_ranges=True)
 
     assert not state.Masking(0).after(earlier).after(later).has_fine_ranges
+
+
+@pytest.mark.parametrize(("has_wide_biases", "ranges"), [(False, [0, 0]), (True, [3, 0])])
+def test_a_new_bias_gets_a_wider_range_unless_version_0_9_has_sent_the_ranges(tmp_path, has_wide_biases, ranges):
+    write_tensors(tmp_path / "model", {"norm.bias": np.zeros(2, "f4"), "norm.weight": np.zeros(2, "f4")})
+    sent = events.MaskingStepClosed(at=1, step=pb.MaskingStep.SHARE_KEYS, has_wide_biases=has_wide_biases)
+    later = events.MaskingStepClosed(at=2, step=pb.MaskingStep.CHECK_CONSISTENCY, has_wide_biases=True)
+
+    assert state.Masking(0).after(sent).after(later).exponents(TensorFile(tmp_path / "model"), make_plan()) == ranges
