@@ -177,6 +177,19 @@ def aggregator(federation, spec, tmp_path, monkeypatch):
         sys.stderr.write((made.folder / "log").read_text())  # pytest shows it where a test failed
 
 
+@pytest.mark.thorough
+def test_a_quorum_starts_without_a_hospital_that_has_refused(federation, aggregator):
+    north, south = federation.sites
+    stream = aggregator.attend(north, aggregator.issue(north))
+    path = f"/apis/fedward.io/v1alpha1/namespaces/fedward-site-{south}/sitejobs"
+    (name,) = names(federation.hub, path)
+
+    federation.hub.patch(f"{path}/{name}/status", {"status": {"attempt": 1, "state": "Refused"}})
+
+    wait_until("the first round", lambda: federation.get("brain")["status"]["round"] == 1)
+    stream.cancel()
+
+
 def test_a_site_revoked_while_the_operator_was_down_is_dismissed_and_returns_with_a_new_key(federation, aggregator):
     north, south = federation.sites
     old = {site: aggregator.issue(site) for site in (north, south)}
