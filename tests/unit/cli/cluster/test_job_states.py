@@ -83,3 +83,9 @@ def test_the_hubs_warnings_are_shown_before_anybody_approves(warning):
     text = shown(of_job(job(waiting, warning, state="WaitingForAdmission")))
     assert warning["message"] in text
     assert text.count("of 2 sites") == 1
+
+
+def test_a_hospital_sees_a_shortage_of_disk_before_it_approves():
+    found = stored(UNSIGNED, Turn())
+    found["status"]["disk"] = {"shortage": "the scans need 60 GiB"}
+    assert "60 GiB" in shown(watched(found))
