@@ -38,14 +38,13 @@ def is_held_out_set(data: Path, training: Set[Path]) -> bool:
 
 
 def _is_held_out(data: Path, training: Set[Path]) -> bool:
-    from fedward_imaging.datasets.splits.split_names import split_named
+    from fedward_imaging.datasets.several import is_test_part
 
-    is_test_part = split_named(data.name) == "test"
-    if not (is_test_part or is_random_part(data)):
+    if not (is_test_part(data) or is_random_part(data)):
         return False
     if not training:
         # The origin of the model is unknown, so nothing shows that this is another hospital.
         return True
-    if is_test_part and any(data.parent == folder.parent for folder in training):
+    if is_test_part(data) and any(data.parent == folder.parent for folder in training):
         return True
     return not sources_of([data]).isdisjoint({*training, *sources_of(training)})

@@ -16,8 +16,13 @@ def is_described(folder: Path) -> bool:
     return any((folder / name).is_file() for name in (DESCRIPTION, TABLE))
 
 
+def is_test_part(folder: Path) -> bool:
+    """Return whether a folder is named as the test part of a collection."""
+    return split_named(folder.name) == TEST
+
+
 def training_sets(folders: Sequence[Path]) -> list[Path]:
     """Return the sub-folders of one folder without its test part, or none if they could be parts of one dataset."""
-    training = [folder for folder in folders if split_named(folder.name) != TEST]
+    training = [folder for folder in folders if not is_test_part(folder)]
     are_separate = all(map(is_described, folders)) and not any(split_within(folder.name) for folder in training)
     return training if are_separate else []
