@@ -11,12 +11,12 @@ from fedward.splits import _enrolment
 from fedward_protocol.plan import Data, Model, Script
 
 
-def job_at(root, **fields):
+def job_at(root, code=None, **fields):
     """Return the job of a program that has just started."""
     _enrolment.cache_clear()
     regions = {"spleen": ["spleen"], "liver": ["liver"]}
     data = Data(**{"dataset": "a", "modalities": ["image"], "regions": regions, "test_fraction": 0.2} | fields)
-    plan = make_plan().model_copy(update={"model": Model(script=Script()), "data": data})
+    plan = make_plan().model_copy(update={"model": Model(script=Script(files=code or {})), "data": data})
     return Job(plan.model_dump(mode="json", by_alias=True), SITE, (root,), root.parent, socket="unused")
 
 
