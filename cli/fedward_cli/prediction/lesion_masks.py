@@ -11,18 +11,16 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.output import PROBABILITIES, VOLUMES, first_file, journal_of
-from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Legend, Volume
-from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, pair_separate_masks
+from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Legend
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.lesions import (
     find_masks,
+    find_separate_masks,
     lesion_labels,
-    masks_without_scans,
     with_masks,
 )
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.record.versions import file_version
-from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -172,21 +170,7 @@ def _read_regions(table: Path) -> dict[str, list[_Region]]:
 
 def _separate_masks(root: Path, scans: Sequence[Case], predicted: Labels) -> Folder:
     """Return the masks below `root` as a dataset, each with the images of its scan."""
-    if not predicted and (declared := declared_dataset(root, scans)):
-        return declared
     files, _ = walk(root)
     files = [path for path in files if not (predicted and path.is_relative_to(root / PROBABILITIES))]
-    masks = tuple(Case(str(path), {}, Volume(path)) for path in files if ending_of(path.name))
-    if not masks:
-        raise RefusedError(Reason.LABEL_MISSING, "has no mask", "expected NIfTI, NRRD, MetaImage, PNG or TIFF")
-    # All masks count, because those of the given scans alone might lack the lesion and show only an organ.
-    folder = masks_without_scans(root, masks, files, predicted)
-    by_path = {mask.files[0]: mask for mask in folder.cases}
     series = {scan.name: scan.name_without_series for scan in scans if isinstance(scan, DicomCase)}
-    paired = []
-    for scan in pair_separate_masks(root, list(by_path), scans, series, are_predicted=bool(predicted)):
-        assert scan.label is not None
-        mask = by_path[scan.label.path]
-        assert mask.label is not None
-        paired.append(replace(mask, images=scan.images, label=replace(mask.label, further=scan.label.further)))
-    return replace(folder, cases=tuple(paired))
+    return find_separate_masks(root, files, scans, series, predicted)

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels
+from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels, Volume
 from fedward_imaging.datasets.description import DESCRIPTION, find_description, read_description
 from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, pair_separate_masks
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.legend.resolve import with_legend
 from fedward_imaging.datasets.regions import BRATS_REGIONS
+from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -51,6 +53,33 @@ def find_masks(root: Path, layout: str = "auto") -> Folder:
         return find_cases(root, layout)
     except RefusedError as refused:
         raise RefusedError(refused.reason, f"data.lesion needs masks: {refused.cause}", refused.remedy) from refused
+
+
+def find_separate_masks(
+    root: Path, files: list[Path], scans: Sequence[Case], series: Mapping[str, str], predicted: Labels
+) -> Folder:
+    """Return the masks among the `files` of a folder without scans as a dataset, each with the images of its scan.
+
+    `series` is as in `pair_separate_masks`. `predicted` has the labels of a segmentation that wrote the masks.
+
+    Raises:
+        RefusedError: The folder has no mask, or its dataset.json is invalid.
+    """
+    if not predicted and (declared := declared_dataset(root, scans)):
+        return declared
+    masks = tuple(Case(str(path), {}, Volume(path)) for path in files if ending_of(path.name))
+    if not masks:
+        raise RefusedError(Reason.LABEL_MISSING, "has no mask", "expected NIfTI, NRRD, MetaImage, PNG or TIFF")
+    # All masks count, because those of the given scans alone might lack the lesion and show only an organ.
+    folder = masks_without_scans(root, masks, files, predicted)
+    by_path = {mask.files[0]: mask for mask in folder.cases}
+    paired = []
+    for scan in pair_separate_masks(root, list(by_path), scans, series, are_predicted=bool(predicted)):
+        assert scan.label is not None
+        mask = by_path[scan.label.path]
+        assert mask.label is not None
+        paired.append(replace(mask, images=scan.images, label=replace(mask.label, further=scan.label.further)))
+    return replace(folder, cases=tuple(paired))
 
 
 def masks_without_scans(root: Path, masks: Sequence[Case], files: list[Path], known: Labels) -> Folder:

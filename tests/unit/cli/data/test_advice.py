@@ -11,8 +11,8 @@ from tests.unit.cli.small_datasets import GRID, scan_and_mask, write, write_pair
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli.data.check import check_folders
-from fedward_cli.jobs.model_names import compare_with_model
 from fedward_cli.jobs.site_data import check_command
+from fedward_imaging.datasets.model_names import compare_with_model
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 

@@ -12,8 +12,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_cli.jobs.findings import DataFinding
-from fedward_cli.records import DataWarning
 from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.description import read_description
 from fedward_imaging.datasets.legend.declared import declaration_of
@@ -51,10 +49,6 @@ class Mismatch:
     message: str
     advice: Sequence[str]
     is_fatal: bool = True
-
-    def as_finding(self, site: str) -> DataFinding:
-        warning = DataWarning(code=self.code, sites=(site,), message=self.message)
-        return DataFinding(warning, hint="\n".join(self.advice))
 
 
 def compare_with_model(root: Path, plan: Plan) -> list[Mismatch]:
