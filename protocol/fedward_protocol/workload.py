@@ -57,7 +57,8 @@ def label_checks(plan: Plan, cases: CaseCounts) -> dict[int, int]:
 
 def mirror_passes(*, in_network: bool, in_prediction: bool) -> int:
     """Return how many times scoring passes a window through the network. Each kind of mirroring doubles that."""
-    return 2 ** (in_network + in_prediction)
+    passes = 2 if in_network else 1
+    return 2 * passes if in_prediction else passes
 
 
 def scoring_passes(plan: Plan) -> int:
