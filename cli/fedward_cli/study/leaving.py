@@ -150,17 +150,28 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
         content = "the same"
     if allowance.has_test:
         content = "; ".join([content, *_only_in_test(account)])
-        yield Leaving(f"Scores on your test patients: {content}", f"of one model{again}", groups, tuple(parts), 1)
+        facts = (*parts, *_clinical_facts(account))
+        yield Leaving(f"Scores on your test patients: {content}", f"of one model{again}", groups, facts, 1)
         if allowance.has_gains and allowance.has_updates:
             yield Leaving("How much better the model is than one trained here alone", "once", groups, ("gains",), 1)
 
 
 def _only_in_test(account: Account) -> Iterator[str]:
-    plan = account.plan
     if _has_mistakes(account, is_test=True) and not _has_mistakes(account, is_test=False):
         yield _MISTAKES
-    if plan.model.is_built_in and not plan.data.has_classes and account.allowance.most_metrics:
-        yield "the means include errors of volume, and found and false lesions"
+    if facts := _clinical_facts(account):
+        rounding = ", or their rounded sums" if "rounded" in facts else ""
+        yield f"the means include errors of volume, and found and false lesions{rounding}"
+
+
+def _clinical_facts(account: Account) -> tuple[str, ...]:
+    """Return the audit fields that a segmentation's clinical scores add; empty if the job sends no such scores."""
+    plan, allowance = account.plan, account.allowance
+    if not plan.model.is_built_in or plan.data.has_classes or not allowance.most_metrics:
+        return ()
+    if allowance.min_cases > 1 and allowance.has_moments:
+        return ("lesion_definition", "rounded")
+    return ("lesion_definition",)
 
 
 def _has_mistakes(account: Account, *, is_test: bool) -> bool:
