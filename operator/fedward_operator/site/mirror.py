@@ -101,6 +101,10 @@ class Mirror:
 
     async def _copy_spec(self, source: SiteJobView, copy: SiteJobView | None) -> None:
         labels = {name: value for name, value in source.labels.items() if name.startswith("fedward.io/")}
+        if copy is not None:
+            # This label is a term of the study. By changing it, the hub could alter an approval, or hide and revive it.
+            labels.pop(naming.LABEL_INITIAL_JOB, None)
+            labels |= select(copy.labels, (naming.LABEL_INITIAL_JOB,))
         annotations = {naming.HUB_UID: source.uid, naming.HUB_GENERATION: str(source.generation)}
         verdict = conditions.find(source.status.get("conditions") or (), "Admitted") or {}
         if copy.was_declined if copy else verdict.get("reason") == reasons.DECLINED:

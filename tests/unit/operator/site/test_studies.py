@@ -329,3 +329,17 @@ async def test_a_job_that_is_approved_by_itself_is_free_of_the_studys_patients(h
     hospital.approve("second")
     assert await hospital.verdict("second") == RUNS
     assert await hospital.study_in_token("second") is None
+
+
+@pytest.mark.parametrize(("first", "later"), [(None, "other"), ("earlier", "other"), ("earlier", None)])
+async def test_the_hub_cannot_change_a_studys_terms_by_relabelling_its_job(caches, first, later):
+    digests = []
+    for generation, initial_job in enumerate((first, later), 1):
+        labels = {naming.LABEL_INITIAL_JOB: initial_job} if initial_job else {}
+        at_hub = resource("first", site_job(), namespace="fedward-site-north", labels=labels, generation=generation)
+        caches.hub_jobs.put(at_hub)
+        await Mirror(Api(), Api(), caches, SETTINGS).reconcile("first")
+        (mirrored,) = caches.site_jobs.values()
+        assert mirrored.hub_generation == generation
+        digests.append(study_digest(mirrored))
+    assert digests[0] == digests[1]
