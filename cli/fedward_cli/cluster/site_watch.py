@@ -88,8 +88,6 @@ def _outcome(site_job: Manifest) -> Literal["Completed", "Failed", "Stopped"] | 
 
 def _announcements(site_job: Manifest) -> Iterator[tuple[str, str]]:
     metadata = site_job["metadata"]
-    if shortage := status_of_site_job(site_job).get("disk", {}).get("shortage"):
-        yield "Disk", f"warning: {shortage}"
     running = conditions.find(conditions_of(site_job), "Running") or {}
     if running.get("reason") == reasons.APPROVAL_PENDING:
         yield reasons.APPROVAL_PENDING, f"to decide, run: fedward review {metadata['name']} -n {metadata['namespace']}"

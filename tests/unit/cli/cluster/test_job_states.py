@@ -88,4 +88,4 @@ def test_the_hubs_warnings_are_shown_before_anybody_approves(warning):
 def test_a_hospital_sees_a_shortage_of_disk_before_it_approves():
     found = stored(UNSIGNED, Turn())
     found["status"]["disk"] = {"shortage": "the scans need 60 GiB"}
-    assert "60 GiB" in shown(watched(found))
+    assert shown(watched(found)).count("60 GiB") == 1
