@@ -52,6 +52,7 @@ def configure(
     kept: Collection[str] = (),
     site_sizes: Collection[SiteSize] = (),
     shares_machine: bool = False,
+    cpu_sites: Collection[str] = (),
 ) -> Configuration:
     """Complete a job of a built-in task.
 
@@ -69,6 +70,7 @@ def configure(
         kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
         site_sizes: The size and the `minCases` of each training site. Without them, the rules count on a validation.
         shares_machine: Whether all sites run on one machine, so that a round takes as long as all of them together.
+        cpu_sites: The sites that are known to train on CPUs, for which the rounds' deadline must allow.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -94,7 +96,7 @@ def configure(
     pool = combine_statistics({name: draft.usable(site) for name, site in statistics.items()})
     built_in = task_of_job(task, has_targets=False)
     rules_of(built_in).configure(draft, pool, memory_gib)
-    choose_from_estimate(draft, pool, built_in.name, shares_machine=shares_machine)
+    choose_from_estimate(draft, pool, built_in.name, shares_machine=shares_machine, cpu_sites=cpu_sites)
     complete_algorithm(draft)
     return Configuration(draft.spec, tuple(draft.choices))
 

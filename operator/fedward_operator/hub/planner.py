@@ -199,7 +199,10 @@ class Planner:
             of_all_sites = shared_data(spec.data.dataset, self._heartbeats(sites))
             statistics = of_all_sites.statistics
             sizes = shared_sizes(statistics, of_all_sites.min_cases)
-            job, choices = configured(job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier, sizes=sizes)
+            on_cpus = heartbeats.keys() - with_gpu
+            job, choices = configured(
+                job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier, sizes=sizes, cpu_sites=on_cpus
+            )
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights, ancestors)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])

@@ -106,6 +106,7 @@ def configured(
     earlier: EarlierModel | None = None,
     sizes: Mapping[str, SiteSize] | None = None,
     shares_machine: bool = False,
+    cpu_sites: Collection[str] = (),
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Add what a job inherits from `model.initial`, replace `model.auto`, and return the reason for each new field.
 
@@ -120,6 +121,7 @@ def configured(
         earlier: the model of `model.initial`, if it is known.
         sizes: the size and the `minCases` of each site.
         shares_machine: whether all sites run on one machine.
+        cpu_sites: the sites that are known to train on CPUs, for which the rounds' deadline must allow.
 
     Raises:
         UnresolvableError: the datasets do not fit each other, or the fields that are set.
@@ -152,6 +154,7 @@ def configured(
             kept=inherited.kept,
             site_sizes=[sizes[site] for site in training_sites(sizes, job.spec.evaluation)],
             shares_machine=shares_machine,
+            cpu_sites=cpu_sites,
         )
         if "aggregation" in made.spec:  # where no rule has chosen an algorithm, the given fields imply it
             made.spec["aggregation"].setdefault("algorithm", job.spec.aggregation.algorithm)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from pydantic import ValidationError
 
@@ -26,18 +26,21 @@ _FEWEST_CHECKED = 32
 """The smallest sample at the effort full. It is larger than that of the early check of volumes, which it replaces."""
 
 
-def choose_from_estimate(draft: Draft, pool: CombinedStatistics, task: TaskName, *, shares_machine: bool) -> None:
+def choose_from_estimate(
+    draft: Draft, pool: CombinedStatistics, task: TaskName, *, shares_machine: bool, cpu_sites: Collection[str]
+) -> None:
     """Complete a job for which its task's rules have chosen everything else."""
     try:
         plan = _provisional_plan(draft, task)
     except ValidationError:
         return  # the validation of the finished job names the field
     if not draft.is_quick:
-        _limit_label_check(draft, _estimates(plan, pool, has_gpu=True))
+        _limit_label_check(draft, _estimates(plan, pool, cpu_sites=()))
         plan = _provisional_plan(draft, task)
-    has_gpu = not (draft.is_quick or trains_only_a_linear_head(plan))
-    if sites := _estimates(plan, pool, has_gpu=has_gpu):
-        _choose_deadline(draft, sites, "GPU" if has_gpu else "CPU core", shares_machine=shares_machine)
+    if draft.is_quick or trains_only_a_linear_head(plan):
+        cpu_sites = pool.sites.keys()
+    if sites := _estimates(plan, pool, cpu_sites):
+        _choose_deadline(draft, sites, "CPU core" if cpu_sites else "GPU", shares_machine=shares_machine)
 
 
 def _provisional_plan(draft: Draft, task: TaskName) -> Plan:
@@ -56,9 +59,13 @@ def _provisional_plan(draft: Draft, task: TaskName) -> Plan:
     )
 
 
-def _estimates(plan: Plan, pool: CombinedStatistics, *, has_gpu: bool) -> list[SiteEstimate]:
-    machine = GPU if has_gpu else ONE_CORE
-    return [found for site in pool.sites.values() if (found := estimate_site(plan, site, machine))]
+def _estimates(plan: Plan, pool: CombinedStatistics, cpu_sites: Collection[str]) -> list[SiteEstimate]:
+    estimates = []
+    for name, site in pool.sites.items():
+        machine = ONE_CORE if name in cpu_sites else GPU
+        if found := estimate_site(plan, site, machine):
+            estimates.append(found)
+    return estimates
 
 
 def _limit_label_check(draft: Draft, sites: Sequence[SiteEstimate]) -> None:

@@ -217,7 +217,8 @@ async def test_the_effort_is_full_only_if_every_trainer_gets_a_gpu():
         hub = Hub()
         for site in SITES:
             join(hub, site, sharing(statistics()), gpus=offered if site == "east" else 1)
-        return await settle(hub, spec(model={"auto": auto}, rounds={}, resources={"gpu": {"count": requested}}))
+        rounds = {"deadline": "1h"}  # the automatic one also depends on the hardware
+        return await settle(hub, spec(model={"auto": auto}, rounds=rounds, resources={"gpu": {"count": requested}}))
 
     full = await plan(0, 0, effort="full")
     quick = await plan(1, 1, effort="quick")
@@ -383,3 +384,13 @@ async def test_only_a_hospital_that_trains_on_cpus_lowers_the_effort(gpu, east, 
     status = await planned()
     assert status["planDigest"] == (await planned(effort=effort))["planDigest"]
     assert ("no GPU at east" in str(status["conditions"])) == (effort == "quick")
+
+
+async def test_the_deadline_lets_a_hospital_on_cpus_finish_a_round_of_a_full_job():
+    hub = Hub()
+    for site in SITES:
+        join(hub, site, sharing(statistics()), gpus=int(site != "east"), cpu_fallback=True)
+    rounds = {"quorum": 2, "count": 10}
+    wanted = spec(model={"auto": {"effort": "full"}}, rounds=rounds, resources={"gpu": {"count": 1}})
+    (plan,) = await settle(hub, wanted)
+    assert Plan.parse(plan.encode()).rounds.deadline_s > hub.api.status["duration"]["phases"]["training"] / 10
