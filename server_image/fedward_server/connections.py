@@ -15,6 +15,8 @@ HEARTBEAT_S = 2.0
 """How often both ends send a heartbeat."""
 SILENCE_S = 8.0
 """A site counts as disconnected after this many seconds without a message. That is four missed heartbeats."""
+_NEXT_WINDOW_S = 86_400.0
+"""The time within which the next window of a hospital's daily schedule opens."""
 
 
 @dataclass(eq=False)
@@ -63,6 +65,7 @@ class Connections:
 
     Attributes:
         excused: the sites whose hospitals do not let the job run at present. The hub sends them again after a restart.
+        scheduled: the sites that have been outside the hours of their schedule since this process started.
     """
 
     def __init__(self, sites: Iterable[str], now: float, *, has_firm_deadline: bool = False) -> None:
@@ -70,6 +73,7 @@ class Connections:
         self._connections = {site: Connection(away_since=now, advanced_at=now) for site in sites}
         self._is_any_started = False
         self.excused: frozenset[str] = frozenset()
+        self.scheduled: frozenset[str] = frozenset()
 
     def note_trainer(self, now: float) -> None:
         """Record that a trainer runs before the first round.
@@ -119,7 +123,12 @@ class Connections:
         if state.phase is Phase.TRAINING:
             # A restart of this process does not extend a round, which a site can miss without lasting loss.
             return {site: each.advanced_at for site, each in self._connections.items() if each.has_advanced}
-        return self.advanced()
+        times = self.advanced()
+        if state.phase is Phase.EVALUATING:
+            # The last scores cannot be made up later, and the end of a window can interrupt them.
+            for site in self.scheduled.intersection(times):
+                times[site] = max(times[site], state.opened_at + _NEXT_WINDOW_S)
+        return times
 
     def disconnect(self, session: Session, now: float) -> None:
         """End a session; the site is away unless it has reconnected."""

@@ -304,7 +304,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         quorum=state.plan.rounds.quorum,
         quorum_met=len(state.arrivals) >= state.plan.rounds.quorum,
         sites=[_site_status(state, connections, name) for name in state.plan.sites],
-        excused=pb.Excused(sites=sorted(connections.excused)),
+        excused=pb.Excused(sites=sorted(connections.excused), scheduled=sorted(connections.scheduled)),
         updated_at=now,
         round_opened_at=state.opened_at if state.round else 0.0,
         ended_early=state.ended_early,

@@ -90,6 +90,7 @@ class Supervision:
                 await job.record(partial(members_changed, Members.read(request.members)))
             if request.HasField("excused"):
                 job.connections.excused = frozenset(request.excused.sites)
+                job.connections.scheduled |= frozenset(request.excused.scheduled)
                 job.changes.notify()
         return pb.DismissReply()
 

@@ -74,8 +74,8 @@ class Aggregators:
         if sites:
             _log.info("revoked sites dismissed", extra={"job": "/".join(key), "sites": sorted(sites)})
 
-    async def excuse(self, key: Key, uid: str, sites: frozenset[str]) -> None:
-        """Send the sites that a quorum does not wait for, unless the aggregator's last report has the same ones.
+    async def excuse(self, key: Key, uid: str, sites: frozenset[str], scheduled: frozenset[str]) -> None:
+        """Send the sites that a quorum does not wait for and those with a schedule, unless the aggregator has them.
 
         Raises:
             UnavailableError: it did not answer.
@@ -84,8 +84,9 @@ class Aggregators:
         # An aggregator before 0.10 reports no list, and would ignore one.
         if not progress.HasField("excused") or progress.state in rpc.FINAL_STATES:
             return
-        if sites != set(progress.excused.sites):
-            request = pb.DismissRequest(job=pb.JobRef(uid=uid), excused=pb.Excused(sites=sorted(sites)))
+        if sites != set(progress.excused.sites) or not scheduled.issubset(progress.excused.scheduled):
+            excused = pb.Excused(sites=sorted(sites), scheduled=sorted(scheduled))
+            request = pb.DismissRequest(job=pb.JobRef(uid=uid), excused=excused)
             await self._send(key, request, "excuse sites")
 
     async def _send(self, key: Key, request: pb.DismissRequest, purpose: str) -> None:

@@ -13,6 +13,7 @@ from google.protobuf.json_format import Parse, ParseError
 from fedward_operator import reasons
 from fedward_operator.api.job import (
     FederatedJobSpec,
+    quorum_of,
 )
 from fedward_operator.api.typed_dicts import (
     ChoiceInStatusDict,
@@ -127,8 +128,15 @@ class Observed:
         counted = quorum_sites(self.sites or (), self.spec.evaluation)
         refusing = {site for site, part in self.site_jobs.items() if part.state == "Refused"}
         undecided = {site for site, part in self.site_jobs.items() if part.reason == reasons.APPROVAL_PENDING}
-        # An external site's test is its only part, so it has until that test's deadline to approve.
-        return frozenset(refusing | undecided.intersection(counted))
+        if quorum_of(self.spec.rounds, len(counted)) >= len(counted):
+            # A job that waits for all its sites gives an external one until its test's deadline to approve.
+            undecided &= set(counted)
+        return frozenset(refusing | undecided)
+
+    @property
+    def scheduled(self) -> frozenset[str]:
+        """The sites that have admitted the job, and wait for the next window of their schedule."""
+        return frozenset(site for site, part in self.site_jobs.items() if part.reason == reasons.OUTSIDE_WINDOW)
 
     @property
     def early_end(self) -> pb.JobStatus | None:

@@ -432,7 +432,7 @@ class HubReconciler:
                 members = Members(at=seen.now.timestamp(), since=dict(seen.members))
                 await self._aggregators.dismiss(owner.key, owner.uid, sites, members)
             if is_current:
-                await self._aggregators.excuse(owner.key, owner.uid, seen.excused)
+                await self._aggregators.excuse(owner.key, owner.uid, seen.excused, seen.scheduled)
 
     async def _remove_finalizer(self, metadata: Manifest) -> None:
         finalizers = metadata.get("finalizers", ())

@@ -9,6 +9,7 @@ from fedward_protocol.plan import Data
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 from fedward_server import events
+from fedward_server.connections import Connections
 from fedward_server.decide import Wait, decide
 from fedward_server.state import replay
 
@@ -86,3 +87,15 @@ async def test_the_deadline_of_the_alert_moves_while_a_site_scores(bench, sites)
     await bench.clock.advance(5)
     await sites[0].heartbeat(pb.SiteMessage(progress=pb.Progress(stage="evaluate", advances=True)))
     assert bench.sample("round_deadline_timestamp_seconds") == bench.clock.now() + 100
+
+
+@pytest.mark.parametrize("history", [STARTED, TESTED], ids=["validation", "test"])
+@pytest.mark.parametrize(("is_firm", "extension_s"), [(False, 86_400), (True, 0)])
+def test_the_last_scores_wait_a_day_for_a_hospitals_next_window(history, is_firm, extension_s):
+    state = state_after(history, count=0, quorum=3)
+    connections = Connections(PLAN.sites, 0, has_firm_deadline=is_firm)
+    usual = decide(state, connections.away(), 2, advanced=connections.extensions(state))
+    connections.scheduled = frozenset({"east"})
+    assert (
+        decide(state, connections.away(), 2, advanced=connections.extensions(state)).until == usual.until + extension_s
+    )

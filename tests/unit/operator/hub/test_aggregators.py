@@ -69,7 +69,8 @@ async def test_an_aggregator_confirms_which_sites_are_excused(bench):
         aggregators.observe(KEY, UID, 1)
         await changed.wait()
         for sites in (frozenset({"east"}), frozenset()):
-            await aggregators.excuse(KEY, UID, sites)
+            await aggregators.excuse(KEY, UID, sites, scheduled=sites)
+            assert bench.job.connections.scheduled == {"east"}  # also once its window has opened
             assert bench.job.connections.excused == sites
             while set(aggregators.progress(KEY, UID, 1).excused.sites) != sites:
                 changed.clear()

@@ -92,3 +92,13 @@ def test_only_admitting_sites_get_the_progress_and_at_most_twice_a_minute():
 def test_a_hospital_that_has_not_decided_learns_at_once_that_the_job_has_completed():
     turns = standing_with_progress(observed(site_jobs=site_jobs(UNSIGNED["east"])), Stage.COMPLETED).turns
     assert turns == {"east": Turn(ended=True)}
+
+
+def test_a_job_with_a_quorum_holds_no_trainer_for_an_external_sites_signature():
+    wanted = spec(evaluation={"externalSites": ["east"]}, rounds={"count": 3, "quorum": 1})
+    assert observed(spec=wanted, site_jobs=site_jobs(UNSIGNED["east"])).excused == {"east"}
+
+
+def test_only_a_site_outside_its_hours_counts_as_scheduled():
+    closed = site_job("north", state="Waiting", reason="OutsideWindow")
+    assert observed(site_jobs=site_jobs(closed, UNSIGNED["east"])).scheduled == {"north"}
