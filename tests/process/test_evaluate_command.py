@@ -122,7 +122,7 @@ def test_a_prediction_leaves_the_callers_torch_as_it_was(bundle, east, tmp_path,
 @pytest.mark.usefixtures("classification_server")
 @pytest.mark.parametrize("lesion", [None, "foreground"])
 def test_a_classifiers_evaluation_has_the_notes_of_its_prediction(tmp_path, lesion):
-    north = write_pairs(tmp_path / "north", count=12, classes=("benign", "malignant"))
+    north = write_pairs(tmp_path / "north", count=30, classes=("benign", "malignant"))
     east = write_pairs(tmp_path / "east", count=4, classes=("benign", "malignant"))
     for number in range(4):
         write(east / f"images/p{number}.png", (np.indices((24, 24))[0] // (number + 1) % 2 * 200).astype(np.uint8))
