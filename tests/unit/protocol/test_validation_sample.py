@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedward_protocol.datasets.validation_sample import sampled_patients
+from fedward_protocol.datasets.validation_sample import USUAL_FRACTIONS, sampled_patients
 
 
 def diagnosed(count, ill):
@@ -43,3 +43,12 @@ def test_each_class_is_in_the_sample_and_has_no_small_rest(count, ill, smallest)
 
 def test_a_class_that_is_too_rare_for_any_score_does_not_enlarge_the_sample():
     assert len(sampled_patients(diagnosed(200, 3), 0.1, 0, 5)) == 20
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_no_two_samples_of_a_study_differ_by_a_few_patients_of_a_class(seed):
+    classes = {f"p{number}": {"tumour"} if number % 5 == 0 else set() for number in range(300)}
+    samples = [sampled_patients(classes, fraction, seed, 5) for fraction in USUAL_FRACTIONS]
+    differences = {sum(bool(classes[each]) for each in one ^ other) for one in samples for other in samples}
+    assert differences & {1, 2, 3, 4} == set()
+    assert min(map(len, samples)) <= 150

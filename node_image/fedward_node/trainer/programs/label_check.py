@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -50,7 +51,9 @@ class LabelCheck:
         self._plan = plan
         self._cases = cases
         self._compare = compare
-        self._sample_size = max(plan.evaluation.label_check_cases or sample, job.min_cases)
+        # The samples of two jobs must not differ by only a few patients.
+        step = max(job.min_cases, 1)
+        self._sample_size = step * math.ceil((plan.evaluation.label_check_cases or sample) / step)
         self._min_cases = job.min_cases
         self._attempts: Counter[bool] = Counter()
 
@@ -101,7 +104,9 @@ class LabelCheck:
 
     def _sample(self) -> list[Listed[Any]]:
         """Return random cases of as many different patients as possible."""
-        shuffled = sorted(range(len(self._cases)), key=lambda index: seed_of(self._plan.seed, "label check", index))
+        # A study fixes this seed. From the means of many different samples, the hub could solve for each patient.
+        seed = self._plan.split_seed
+        shuffled = sorted(range(len(self._cases)), key=lambda index: seed_of(seed, "label check", index))
         patients = by_patient([(self._cases[index], index) for index in shuffled])
         turns = sorted((turn, place, index) for place, own in enumerate(patients) for turn, index in enumerate(own))
         left_out = {place for _, place, _ in turns[self._sample_size :]}

@@ -52,3 +52,21 @@ def test_neither_the_sample_nor_the_rest_is_a_small_group(tmp_path, patients, mi
 @pytest.mark.parametrize(("patients", "checked"), [(90, 10), (12, 12), (6, 6)])
 def test_a_job_with_a_limit_checks_once(tmp_path, patients, checked):
     assert compared_cases(tmp_path, range(1, 31), patients, min_cases=5, most=10) == [checked]
+
+
+def test_the_samples_of_a_studys_jobs_are_equal_or_differ_by_enough_patients(tmp_path):
+    cases = [Listed(None, None, str(n), "training", None) for n in range(90)]
+    task = SimpleNamespace(round=1, trains=False, evaluates=True, stopped=False, progress=lambda *_, **__: None)
+    samples = []
+
+    def compare(sample):
+        samples.append({each.patient for each in sample})
+        return [], Evidence()
+
+    for seed, most in [(0, 8), (1, 8), (0, 16)]:
+        plan = make_plan()
+        data = plan.data.model_copy(update={"split_seed": 0})
+        plan = plan.model_copy(update={"seed": seed, "data": data, "evaluation": Evaluation(label_check_cases=most)})
+        job = fedward.Job({}, "north", (), tmp_path, min_cases=15, label_findings=tmp_path / f"{seed}-{most}.json")
+        LabelCheck(job, plan, cases, compare, 20).run_if_due(task)
+    assert [len(each ^ samples[0]) for each in samples] == [0, 0, 15]
