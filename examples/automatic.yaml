@@ -15,6 +15,7 @@ spec:
     auto: {}                          # or {effort: full}
   data:
     dataset: brats
+    splitSeed: 0           # keeps the split when you try another seed
   waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]

@@ -14,6 +14,7 @@ spec:
     auto: {effort: quick}             # a linear head on frozen features; full fine-tunes, on GPUs
   data:
     dataset: lesions
+    splitSeed: 0                      # keeps the split when you try another seed
     targets:
       - name: diagnosis               # with classes: [benign, malignant], the second is positive
   waitForRepair: true                 # a failed hospital pauses the job instead of ending it

@@ -11,6 +11,7 @@ spec:
       args: {channels: [16, 32, 64], strides: [2, 2], num_res_units: 1, norm: instance}
   data:
     dataset: brats
+    splitSeed: 0           # keeps the split when you try another seed
   waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]
