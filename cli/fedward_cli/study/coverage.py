@@ -22,7 +22,8 @@ def rows(account: Account, last_day: str, *, has_terms_of_0_9: bool = False) -> 
         (
             "Asked again",
             "Any other job, such as own code, another fold of a cross-validation, or testing or continuing another "
-            "trained model. You are also asked again if a validation or test patient withdraws or is missing.",
+            "trained model. You are also asked again if a validation or test patient withdraws, is missing, or "
+            "has another scan or label.",
         ),
         ("Added risk", " ".join(_risks(account))),
         (
@@ -63,7 +64,7 @@ def _covered(account: Account, last_day: str, has_terms_of_0_9: bool) -> Iterato
 def _risks(account: Account) -> Iterator[str]:
     yield "Each job sends its results anew, and the hub can compare them."
     if account.sends_updates and account.sends_scores and account.held_out is None:
-        yield "Jobs can score different samples of your patients, whose difference can show one patient's score."
+        yield "Jobs can score different samples of your patients. Without minCases, two can differ by one patient."
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield "The updates and training errors of two jobs can reveal a training patient who joined or left in between."
     if account.guarantees:

@@ -52,6 +52,11 @@ def warnings(subject: Subject, account: Account) -> Iterator[str]:
                 f"{min_cases} (minCases), because {cause}. {_RISK}"
             )
             return
+    if any(each.uid != subject.plan.job.uid and (each.validation or each.test) for each in subject.earlier_cohorts):
+        yield (
+            "Earlier jobs have scored this dataset, and this review compares only numbers of patients. If a patient, "
+            "scan or label was added or replaced since, subtracting two jobs can reveal that patient's score."
+        )
 
 
 def _cause_of_small_difference(subject: Subject, earlier: CohortCounts, patients: int, min_cases: int) -> str | None:

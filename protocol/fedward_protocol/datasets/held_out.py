@@ -89,11 +89,16 @@ def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: byt
     return [part_of(case) for case in cases]
 
 
-def held_out_digest(cohort: Cohort) -> str:
-    """Return a digest of the cases that a job scores now. It derives from no scan and no label."""
+def held_out_digest(cohort: Cohort) -> str | None:
+    """Return one digest of all cases that a job scores now, with their scans and labels.
+
+    It is None if the content of one is unknown, because it has changed since the start or its fingerprints are erased.
+    """
     altered = _altered_cases(cohort)
     present = [member for member in _held_out(cohort) if not member.has_left]
-    entries = sorted((member.part, member.patient, member.case, member.case in altered) for member in present)
+    if any(member.case in altered or not member.image for member in present):
+        return None
+    entries = sorted((member.part, member.patient, member.case, member.image, member.label) for member in present)
     return hashlib.sha256(json.dumps(entries).encode()).hexdigest()
 
 
@@ -103,25 +108,30 @@ def is_held_out_intact(cohort: Cohort) -> bool:
     return not any(member.has_left or member.case in altered for member in _held_out(cohort))
 
 
-def has_other_content(cohort: Cohort, first: Cohort) -> bool:
-    """Return whether a held-out case has other scans or labels than in `first`. Erased fingerprints show nothing."""
-    before = {(member.case, member.patient): member for member in _held_out(first)}
-    for member in _held_out(cohort):
-        earlier = before.get((member.case, member.patient), member)
-        if not (member.image and earlier.image):
-            continue
-        if (member.image, member.label) != (earlier.image, earlier.label):
-            return True
-    return False
-
-
 def count_differing_patients(one: Cohort, other: Cohort, part: Part) -> int:
-    """Return how many patients have other cases in one cohort's split than in the other's."""
+    """Return how many patients have other cases, scans or labels in one cohort's split than in the other's.
 
-    def cases_of(cohort: Cohort) -> set[tuple[str, str]]:
-        return {(each.patient, each.case) for each in cohort.members if each.part == part and not each.has_left}
+    Scans and labels are compared only where both cohorts still have their fingerprints.
+    """
 
-    return len({patient for patient, _ in cases_of(one) ^ cases_of(other)})
+    def cases_of(cohort: Cohort) -> dict[tuple[str, str], Member]:
+        return {(each.patient, each.case): each for each in cohort.members if each.part == part and not each.has_left}
+
+    cases = cases_of(one)
+    other_cases = cases_of(other)
+    altered = {*one.altered, *other.altered}
+    patients = {patient for patient, _ in cases.keys() ^ other_cases.keys()}
+    for key in cases.keys() & other_cases.keys():
+        member = cases[key]
+        if member.case in altered or _has_other_content(member, other_cases[key]):
+            patients.add(member.patient)
+    return len(patients)
+
+
+def _has_other_content(one: Member, other: Member) -> bool:
+    if not (one.image and other.image):
+        return False
+    return (one.image, one.label) != (other.image, other.label)
 
 
 def _held_out(cohort: Cohort) -> list[Member]:

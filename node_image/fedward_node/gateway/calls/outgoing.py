@@ -195,7 +195,7 @@ class Outgoing:
         elif evaluation.test and self._allowance.subgroups:
             single = received.summaries.cases
             allowance = replace(self._allowance, min_cases=min_count)
-            await asyncio.to_thread(self._subgroups.add, evaluation, single, allowance, self._plan)
+            await asyncio.to_thread(self._subgroups.add, evaluation, single, allowance, self._plan, self._token)
         if evaluation.test:
             self._cohorts.hide_departures(received, evaluation, self._token, part)
         else:

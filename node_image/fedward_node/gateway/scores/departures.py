@@ -16,6 +16,7 @@ from pathlib import Path
 
 from fedward_node.gateway.scores.evaluations import Report
 from fedward_protocol.datasets.cohort import Cohort, Part
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.scores.overall import WITHHELD
@@ -34,6 +35,7 @@ class PartSize:
         is_cohort_whole: whether all splits still have all of their patients and cases.
         cases: the number of the split's cases whose patients have not opted out.
         cases_by_patient: the number of cases of each of these patients, the largest first; None without a cohort.
+        changed_in_study: the fewest training patients by which the job differs from an earlier one of its study.
     """
 
     patients: int
@@ -42,6 +44,7 @@ class PartSize:
     is_cohort_whole: bool = True
     cases: int = 0
     cases_by_patient: tuple[int, ...] | None = None
+    changed_in_study: int = 0
 
     @classmethod
     def of(cls, cohort: Cohort, part: Part) -> PartSize:
@@ -83,12 +86,12 @@ class Departures:
         what `minCases` has removed from it can depend on a patient's class. `is_sample` says that the scores are of a
         sample of the split's patients.
         """
-        if not size.is_cohort_whole and leaving.summaries.HasField("label_check"):
+        if leaving.summaries.HasField("label_check") and _may_check_differ_by_few(leaving, size, token.min_cases):
             leaving.summaries.ClearField("label_check")  # it describes the training patients too
         if not received.metrics and not received.summaries.histograms:
             return
         cases = max((each.cases for each in received.summaries.moments.values()), default=0)
-        record = self._folder / f"{hashlib.sha256(token.job.uid.encode()).hexdigest()[:32]}.{part}"
+        record = self._record(token.job.uid, part)
         if not (record.exists() or size.patients):
             return
         stored = json.loads(record.read_text()) if record.exists() else {}
@@ -107,3 +110,20 @@ class Departures:
             leaving.ClearField("metrics")
             leaving.ClearField("summaries")
             leaving.metrics[WITHHELD].SetInParent()
+
+    def has_scored(self, job: str, part: Part) -> bool:
+        """Return whether the job with this uid has reported exact scores of a split."""
+        return self._record(job, part).exists()
+
+    def _record(self, job: str, part: Part) -> Path:
+        return self._folder / f"{hashlib.sha256(job.encode()).hexdigest()[:32]}.{part}"
+
+
+def _may_check_differ_by_few(leaving: Report, size: PartSize, min_cases: int) -> bool:
+    """Return whether a message's label check can differ from an earlier one by a small group of patients."""
+    if not size.is_cohort_whole:
+        return True
+    if leaving.summaries.label_check.is_complete:
+        return is_small_group(size.changed_in_study, min_cases)
+    # However many patients have changed, a sample can have just one of them.
+    return is_small_group(min(size.changed_in_study, 1), min_cases)

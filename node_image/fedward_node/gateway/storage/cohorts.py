@@ -180,11 +180,8 @@ class Cohorts:
         return self._sizes[token.job.uid][part]
 
     def _sizes_of(self, token: JobToken, cohort: Cohort) -> dict[Part, PartSize]:
-        sizes = {part: PartSize.of(cohort, part) for part in USED_PARTS}
-        if self._studies.trains_on_few_others(token, cohort):
-            # The label check scores training patients too, so it stays at the site as it does after an opt-out.
-            return {part: replace(size, is_cohort_whole=False) for part, size in sizes.items()}
-        return sizes
+        changed = self._studies.least_change_of_training(token, cohort)
+        return {part: replace(PartSize.of(cohort, part), changed_in_study=changed) for part in USED_PARTS}
 
     def _read(self, token: JobToken, initial: str, ancestors: Collection[str]) -> Cohort:
         cohort = self._store.cohort(token.job.uid)

@@ -18,7 +18,6 @@ from fedward_protocol.datasets.cohort import Cohort, Part
 from fedward_protocol.datasets.held_out import (
     HELD_OUT_PARTS,
     count_differing_patients,
-    has_other_content,
     held_out_digest,
     is_held_out_intact,
 )
@@ -74,23 +73,21 @@ class StudyCohorts:
             # There is no other job to subtract, and `Departures` protects the scores within this one.
             self._write(scope, study if digest == study.held_out else replace(study, held_out=None))
             return True
-        if digest != study.held_out:
-            return False
-        if has_other_content(cohort, self._store.cohort(study.jobs[0])):
+        if digest is None or digest != study.held_out:
             return False
         if job not in study.jobs:
             self._write(scope, replace(study, jobs=(*study.jobs, job)))
         return True
 
-    def trains_on_few_others(self, token: JobToken, cohort: Cohort) -> bool:
-        """Return whether a job's training patients differ from an earlier job's of its study by a small group."""
+    def least_change_of_training(self, token: JobToken, cohort: Cohort) -> int:
+        """Return the fewest training patients by which a job differs from an earlier one of its study; 0 if by none."""
         study = self._read(token.study) if token.study else None
+        counts: set[int] = set()
         for job in study.jobs if study else ():
             if job == token.job.uid:
                 break
-            if _differs_by_few(cohort, self._store.cohort(job), "training", token.min_cases):
-                return True
-        return False
+            counts |= _differences(cohort, self._store.cohort(job), "training")
+        return min(counts - {0}, default=0)
 
     def _has_unreviewed_predecessor(self, token: JobToken, scope: StudyScope, cohort: Cohort) -> bool:
         """Return whether a job since the approval may have scored nearly the same patients as this cohort.
@@ -136,6 +133,11 @@ class StudyCohorts:
 
 
 def _differs_by_few(cohort: Cohort, earlier: Cohort, part: Part, min_cases: int) -> bool:
-    """Return whether a split differs by a small group from an earlier job's, before or after that job's opt-outs."""
-    at_start = replace(earlier, members=tuple(replace(member, has_left=False) for member in earlier.members))
-    return any(is_small_group(count_differing_patients(cohort, each, part), min_cases) for each in (earlier, at_start))
+    return any(is_small_group(count, min_cases) for count in _differences(cohort, earlier, part))
+
+
+def _differences(cohort: Cohort, earlier: Cohort, part: Part) -> set[int]:
+    """Return by how many patients a split differs from an earlier job's, at that job's start and at its end."""
+    members = tuple(replace(member, has_left=False) for member in earlier.members)
+    at_start = replace(earlier, members=members, altered=())
+    return {count_differing_patients(cohort, each, part) for each in (earlier, at_start)}

@@ -123,6 +123,7 @@ def test_the_signer_reads_if_a_held_out_group_can_differ_by_a_few_patients(then,
         other_plans=(plan_for(job=earlier),),
     )
     assert any("research/earlier" in each for each in review(reviewed).open_points) == is_warned
+    assert any("replaced" in each for each in review(reviewed).open_points) != is_warned
 
 
 @pytest.mark.parametrize(("cohorts", "is_unknown"), [(None, True), ((), False)])

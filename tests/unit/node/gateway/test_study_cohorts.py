@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from fedward_node.gateway.storage.cohorts import Cohorts, CohortStore
+from fedward_node.gateway.storage.erasure import Retention
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, Enrolment
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken, StudyScope
@@ -165,13 +166,18 @@ async def test_a_job_that_0_9_covered_counts_even_if_the_approved_one_never_ran(
     assert await hospital.run("third") is None
 
 
-@pytest.mark.parametrize(("joined", "leaves"), [(0, True), (1, False), (3, True)])
-async def test_the_label_check_stays_if_a_few_training_patients_have_joined(hospital, joined, leaves):
+@pytest.mark.parametrize("is_relabelled", [False, True])
+@pytest.mark.parametrize(
+    ("changed", "is_complete", "leaves"), [(0, False, True), (1, True, False), (3, True, True), (3, False, False)]
+)
+async def test_the_label_check_stays_if_a_few_of_its_patients_can_differ(
+    hospital, is_relabelled, changed, is_complete, leaves
+):
     await hospital.run("first")
-    for number in range(joined):
-        hospital.add(f"new{number}", "training")
+    for number in range(changed):
+        hospital.add(f"p{3 * number}" if is_relabelled else f"new{number}", "training", label="another mask")
     await hospital.run("second")
-    leaving = pb.Evaluation(summaries={"label_check": {}})
+    leaving = pb.Evaluation(summaries={"label_check": {"is_complete": is_complete}})
     Cohorts(hospital.state, hospital).hide_departures(pb.Evaluation(), leaving, token_of("second"), "test")
     assert leaving.summaries.HasField("label_check") == leaves
 
@@ -194,3 +200,36 @@ async def test_no_two_covered_jobs_score_different_cases(hospital, seed):
     assert scored
     for (one, cases), (other, other_cases) in itertools.combinations(scored, 2):
         assert one == other or cases == other_cases
+
+
+def erase_fingerprints(hospital):
+    retention = Retention(hospital.state, lambda *_: None)
+    retention.set_days(30)
+    retention.sweep(datetime.now(UTC) + timedelta(days=31))
+
+
+@pytest.mark.parametrize(("label", "is_covered"), [("mask", True), ("another mask", False)])
+async def test_another_label_is_noticed_after_the_period_of_retention(hospital, label, is_covered):
+    await hospital.run("first")
+    erase_fingerprints(hospital)
+    hospital.change("p2", label=label)
+    assert bool(await hospital.run("second")) == is_covered
+
+
+async def test_cohorts_of_0_9_without_fingerprints_cover_nothing(hospital):
+    await hospital.run("first", study=None)
+    await hospital.run("suspended", study=None)
+    erase_fingerprints(hospital)
+    hospital.change("p2", label="another mask")
+    assert [await hospital.run(name) for name in ("suspended", "new")] == [None, None]
+
+
+async def test_the_approval_of_one_correction_does_not_cover_the_next(hospital):
+    await hospital.run("first")
+    await hospital.run("second")
+    hospital.change("p2", label="another mask")
+    await hospital.run("first")
+    renewed = StudyScope(job=STUDY.job, since=datetime.now(UTC), accepts_changes=True)
+    assert await hospital.run("first", renewed)
+    hospital.change("p2", label="a third mask")
+    assert await hospital.run("second", renewed) is None

@@ -1,6 +1,7 @@
 """Test scores leave by subgroup only for listed columns, and never for fewer patients than minCases."""
 
 import math
+from datetime import UTC, datetime
 
 import numpy as np
 import pytest
@@ -8,8 +9,10 @@ from sklearn.metrics import roc_auc_score
 from tests.unit.node.scoring import classified, divided_job, grouped, new_job, released, segmented, subgroups_of
 from tests.unit.node.scoring import trainers_evaluation as evaluation
 
-from fedward_protocol.job_token import EvaluationLimits
+from fedward_protocol.datasets.cohort import Cohort, Member
+from fedward_protocol.job_token import EvaluationLimits, StudyScope
 from fedward_protocol.scores.estimates.subgroups import Decisions
+from fedward_protocol.wire import federation_pb2 as pb
 
 SEX = {"sex": ("female", "male")}
 BOTH = SEX | {"scanner": ("a", "b")}
@@ -136,3 +139,26 @@ async def test_a_repeated_noisy_test_has_the_same_subgroups_while_the_policy_lis
     first = await leaves(site, twenty())
     assert await leaves(site, twenty(sex=["male"] * 20)) == first
     assert not subgroups_of(await leaves(site, twenty(), None))
+
+
+@pytest.mark.parametrize("is_of_0_9", [False, True])
+@pytest.mark.parametrize("first_two", [["female", "male"], ["male", "male"], ["male", "female"]])
+async def test_the_jobs_of_a_study_release_subgroups_only_of_the_same_patients(site, first_two, is_of_0_9):
+    members = tuple(Member(f"{n:016}", f"{n:016}", "test", image=f"{n:016}") for n in range(20))
+
+    async def tested(uid, scores, approved=None):
+        study = StudyScope(job=approved, since=datetime.now(UTC)) if approved else None
+        divided_job(site, SEX)
+        site.plan = site.plan.model_copy(update={"job": site.plan.job.model_copy(update={"uid": uid})})
+        upload = iter([pb.Chunk(data=Cohort("0" * 16, members).to_json())])
+        await site.stub().KeepCohort(upload, metadata=site.metadata(study=study))
+        return bool(subgroups_of(await leaves(site, scores, study=study)))
+
+    assert await tested("uid-of-first", twenty())
+    if is_of_0_9:
+        next(site.folder.glob("gateway/subgroups/*.members")).unlink()
+    later = grouped(segmented(np.arange(20) / 64), sex=first_two + ["female", "male"] * 9)
+    assert await tested("uid-of-second", later, approved="uid-of-first") == (
+        first_two == ["female", "male"] and not is_of_0_9
+    )
+    assert await tested("uid-of-third", later, approved="uid-of-second")
