@@ -21,7 +21,6 @@ from fedward_protocol.files import FileDigest, refusing_when_full
 from fedward_protocol.plan import Encoding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile, Values, read_tensors, write_tensors
-from fedward_protocol.tied_tensors import read_aliases
 
 UNCHANGED = "unchanged-"
 """The prefix of the empty files that mark rounds in which no weight changed, for `fedward run` to report."""
@@ -157,7 +156,6 @@ class Exchange:
         if all(np.array_equal(trained[name], received[name]) for name in received):
             self._report_unchanged()
         self._check_frozen(trained, received)
-        self._check_still_tied(trained, before)
         local = set(filter(self._stays_local, received))
         if local:
             own = self._local_file(self.round)
@@ -183,16 +181,6 @@ class Exchange:
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         warnings.warn(f"no weight changed in round {self.round}; {UNCHANGED_REMEDY}", stacklevel=4)
         (self._job.state / f"{UNCHANGED}{self.round}").touch()
-
-    def _check_still_tied(self, trained: Arrays, before: TensorFile) -> None:
-        """Refuse parameters that the program has untied, because secure aggregation would drop the change of one."""
-        if not self._job.plan.get("aggregation", {}).get("secure"):
-            return
-        for alias, name in read_aliases(before.layout).items():
-            were_equal = np.array_equal(before.read(alias), before.read(name))
-            if were_equal and not np.array_equal(trained[alias], trained[name]):
-                detail = f"{alias} and {name} were one parameter, but now differ; untie them before fedward.connect()"
-                raise RefusedError(Reason.TRAINING_FAILED, detail)
 
     def _check_frozen(self, trained: Arrays, received: Arrays) -> None:
         """Refuse changes to tensors outside `model.trainable`, which would be dropped without notice."""

@@ -45,6 +45,9 @@ def read_aliases(model: Layout) -> dict[str, str]:
 
 def unsent_aliases(model: Layout, settings: Model) -> dict[str, str]:
     """Return the aliases that a masked update can omit, because it has their tensor under the other name."""
+    if not settings.is_built_in:
+        # A researcher's code may untie parameters in any round, and the hub cannot see that through the masks.
+        return {}
     unshared = unshared_tensors(model, settings)
     return {alias: name for alias, name in read_aliases(model).items() if name not in unshared}
 

@@ -1,5 +1,9 @@
-"""A program with a frozen backbone, a head with two names, and a tensor that it unfreezes in round 3."""
+"""A program with a frozen backbone, a head with two names, and a tensor that it unfreezes in round 3.
 
+With the argument --untie, only the name `head` trains.
+"""
+
+import sys
 from types import SimpleNamespace
 
 import numpy as np
@@ -31,6 +35,8 @@ def step(site, number):
 if __name__ == "__main__":
     model = Module(initial_model())
     federation = fedward.connect(model)
+    if "--untie" in sys.argv:
+        model["tied"] = model["head"].copy()
     for task in federation:
         task.load(model)
         for name in ("head", "own", "late") if task.round >= 3 else ("head", "own"):

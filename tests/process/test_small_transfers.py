@@ -99,7 +99,7 @@ def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_pat
     old = of_version("0.1.0", "gateway-east", "trainer-east", "trainer-north")
     model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
     check_model(model, SITES)
-    assert updates["south"].nbytes == pytest.approx(22 * HEAD_NBYTES, rel=0.001)
+    assert updates["south"].nbytes == pytest.approx(23 * HEAD_NBYTES, rel=0.001)
     assert len({update.release.nbytes_in for update in updates.values()}) == 1
 
 
@@ -108,27 +108,35 @@ def test_the_masks_of_the_newest_releases_cancel_todays(tmp_path):
     old = dict(zip(("gateway-east", "gateway-north"), list(releases.VERSIONS)[-2:], strict=True))
     model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
     check_model(model, SITES)
-    sent = {site: update.nbytes / HEAD_NBYTES for site, update in updates.items()}
-    assert sent == pytest.approx({"east": 23, "north": 23, "south": 22}, rel=0.001)
+    assert [updates[site].nbytes for site in SITES] == pytest.approx([23 * HEAD_NBYTES] * 3, rel=0.001)
 
 
 @pytest.mark.extended
 @pytest.mark.thorough
 @pytest.mark.parametrize("process", ["initialise", "aggregator"])
-def test_a_secure_job_that_version_0_9_has_begun_or_aggregates_gets_both_names_of_a_tied_tensor(tmp_path, process):
+def test_a_secure_job_that_version_0_9_has_begun_or_aggregates_keeps_its_tensors_tied(tmp_path, process):
     model, updates = run_mixed(tmp_path, of_version("0.9.0", process), "aggregation.secure=true")
     check_model(model, SITES)
     assert updates["south"].nbytes == pytest.approx(23 * HEAD_NBYTES, rel=0.001)
 
 
-def test_a_secure_job_sends_and_counts_a_tied_tensor_once_and_downloads_in_int8(tmp_path):
+def test_a_secure_job_counts_a_tied_tensor_once_and_downloads_it_once_in_int8(tmp_path):
     settings = (*SETTINGS, "aggregation.secure=true", "transport.encoding=int8", "model.trainable=[head, tied, late]")
     result = federate(tmp_path, overrides=settings, program=PROGRAM)
     check_model(tmp_path / "out/model.safetensors", SITES, tolerance=1e-3)
     assert result.model.parameters == 23 * HEAD
     second = next(each for each in read_rounds(tmp_path / "out") if each.round == 2)
-    assert second.nbytes_up == pytest.approx(2 * HEAD_NBYTES, rel=0.01)
+    assert second.nbytes_up == pytest.approx(3 * HEAD_NBYTES, rel=0.01)
     assert second.nbytes_down == pytest.approx(HEAD_NBYTES / 4, rel=0.03)
+
+
+def test_a_secure_program_may_untie_parameters_after_it_has_connected(tmp_path):
+    federate(tmp_path, overrides=(*SETTINGS, "aggregation.secure=true", "model.script.args=[--untie]"), program=PROGRAM)
+    model = load_file(tmp_path / "out/model.safetensors")
+    first = initial_model()["head"]
+    change = sum(step(f"{site}head", number) for site in SITES for number in (1, 2, 3)) / len(SITES)
+    np.testing.assert_allclose(model["head"], first + change, rtol=0, atol=1e-5)
+    np.testing.assert_array_equal(model["tied"], first)
 
 
 @pytest.mark.extended

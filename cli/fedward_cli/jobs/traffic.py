@@ -17,6 +17,7 @@ from fedward_protocol.encodings.patches import MOST_CHANGED, is_rounded
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
 from fedward_protocol.tensors import STATISTICS, Layout, blocks
+from fedward_protocol.tied_tensors import unsent_aliases
 
 Shares = dict[str, float]
 """The fraction of non-zero values in each tensor, by tensor name. Tensors that are all zero are left out."""
@@ -59,12 +60,16 @@ def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filte
     updates = [_update(plan, model, filters) for filters in chains]
     noisy = [any(isinstance(each, GaussianNoise | SparseVector) for each in filters) for filters in chains]
     shared = layout.offsets.keys() - unshared_tensors(layout, plan.model)
+    has_noisy_copies = any(noisy)
     if plan.aggregation.is_secure:
-        uploads = [sum(layout.spec(name).nbytes for name in shared - model.tied)] * len(chains)
+        unsent = unsent_aliases(layout, plan.model).keys()
+        uploads = [sum(layout.spec(name).nbytes for name in shared - unsent)] * len(chains)
+        if unsent:
+            has_noisy_copies = False  # the hub gives each alias the values of its tensor
     else:
         encoding = plan.transport.encoding
         uploads = [_nbytes(model, each, encoding, has_noise=noise) for each, noise in zip(updates, noisy, strict=True)]
-    download = _download(plan, model, updates, has_noise=any(noisy) and not plan.aggregation.is_secure)
+    download = _download(plan, model, updates, has_noise=has_noisy_copies)
     total = len(plan.sites) * layout.nbytes + plan.rounds.count * sum(upload + download for upload in uploads)
     section = {
         "firstModel": decimal(layout.nbytes),

@@ -54,17 +54,6 @@ def test_noise_between_the_copies_is_no_part_of_the_next_update(start, tmp_path)
     assert [(sent[name] - received[name]).tolist() for name in received] == [[0.25, 0.25]] * 2
 
 
-def test_a_secure_job_refuses_parameters_that_were_untied_after_the_first_model(start, tmp_path):
-    model = {"input": np.zeros(2, "f4"), "skip": np.zeros(2, "f4")}
-    write_tensors(tmp_path / "model", model, header_with_aliases({"input": "skip"}))
-    fields = {"model": tmp_path / "model", "output": tmp_path / "out", "round": 1, "trains": True, "steps": 0}
-    exchange = Exchange(start(sections={"aggregation": {"secure": True}}), fields)
-    exchange.load(model)
-    model["input"] += 1
-    with pytest.raises(RefusedError, match="untie"):
-        exchange.write(model)
-
-
 @pytest.mark.torch
 @pytest.mark.parametrize("aliases", [{}, {"0.weight": "1.weight"}], ids=["of version 0.9", "of today"])
 def test_a_model_that_is_only_evaluated_keeps_its_bytes(start, tmp_path, aliases):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack
+from functools import partial
 from types import SimpleNamespace
 
 import numpy as np
@@ -11,11 +12,14 @@ import pytest
 from tests.unit.node.factories import make_plan
 from tests.unit.server.aggregator_bench import DAY, FEDERATION, REF, Bench, ManualClock, SiteClient, update
 
+from fedward_node.gateway.updates.filters import filter_update
 from fedward_node.gateway.updates.masking import Masking
+from fedward_protocol.encodings.updates import write_update
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import FedAvg, Rounds
 from fedward_protocol.reasons import Reason
 from fedward_protocol.tensors import TensorFile, encode_update, read_tensors, write_tensors
+from fedward_protocol.tied_tensors import header_with_aliases
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events, state
 
@@ -70,6 +74,42 @@ class Site(SiteClient):
 
     async def submit_masked(self, value, samples):
         return await self.submit(*await self.masked(value, samples))
+
+    async def submit_filtered(self, train, tensors, *, packs):
+        """Pass an update through the gateway's filters and masks, submit it, and return its bytes."""
+        await self.masking.wait(self.token, train.round)
+        plain, raw, out = (self.bench.folder / f"{self.name}.{ending}" for ending in ("plain", "raw", "out"))
+        write_tensors(plain, tensors)
+        source = TensorFile(plain)
+        with raw.open("wb") as file:
+            write_update(file, source, source.layout, "fp32", packs=packs)
+        header = pb.UpdateHeader(job=REF, round=train.round, samples=100, model_digest=train.model.digest)
+        mask = partial(self.masking.mask, self.token, self.bench.plan, header)
+        filter_update(raw, source.layout, (), "fp32", out, bytes(32), mask)
+        data = out.read_bytes()
+        await self.submit(self.header(train, data, samples=0, masked_samples=mask(source, source.layout).samples), data)
+        return len(data)
+
+
+async def test_a_built_in_task_sends_a_tied_tensor_once_beside_a_site_that_sends_both_names(tmp_path):
+    def tied(value):
+        return dict.fromkeys(("alias", "layer"), np.full(10_000, value, "f4"))
+
+    write_tensors(tmp_path / "initial.safetensors", tied(1), header_with_aliases({"alias": "layer"}))
+    rounds = ROUNDS.model_copy(update={"count": 3})
+    bench = Bench(tmp_path, ManualClock(), sites=SITES[:3], rounds=rounds, aggregation=FedAvg(secure=True))
+    async with bench.running(), AsyncExitStack() as stack:
+        central, east, old = [await stack.enter_async_context(Site(bench, name)) for name in SITES[:3]]
+        for _ in range(2):
+            sent = []
+            for site, value in ((central, 0.5), (east, 0.3), (old, -0.2)):
+                train = await site.instruction("train")
+                sent.append(await site.submit_filtered(train, tied(value), packs=site is not old))
+            assert sent == pytest.approx([40_000, 40_000, 80_000], rel=0.01)
+        train = await central.instruction("train")
+        (tmp_path / "next").write_bytes(await central.fetch(train.model))
+    for values in read_tensors(tmp_path / "next").values():
+        np.testing.assert_allclose(values, 1.4, atol=1e-5)
 
 
 async def test_a_round_completes_without_a_site_that_is_lost_after_the_masks_are_agreed(tmp_path, initial):

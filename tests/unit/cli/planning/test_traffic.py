@@ -7,7 +7,9 @@ from tests.process.toy_federation import documents
 from fedward import tensor_roles
 from fedward.models import arrays_of
 from fedward_cli.jobs.traffic import FirstModel, traffic
+from fedward_protocol.plan import Model
 from fedward_protocol.tensors import Layout, TensorSpec, write_tensors
+from fedward_protocol.tied_tensors import header_with_aliases
 
 NOISE = "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 1}]"
 
@@ -20,10 +22,10 @@ NOISE = "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 1}]"
         ((NOISE,), "480.0 kB", "480.2 kB", True),
         ((NOISE, 'model.trainable=["[12].*"]'), "80.0 kB", "80.0 kB", False),
         ((NOISE[:-1] + ", {name: exclude, tensors: [0.weight]}]",), "80.0 kB", "80.0 kB", False),
-        (("aggregation.secure=true",), "440.0 kB", "40.0 kB", True),
+        (("aggregation.secure=true",), "480.0 kB", "40.0 kB", True),
     ],
 )
-def test_noise_sends_tied_parameters_and_masks_only_frozen_ones(tmp_path, monkeypatch, settings, up, down, warns):
+def test_noise_and_masks_send_a_programs_frozen_and_tied_tensors(tmp_path, monkeypatch, settings, up, down, warns):
     head = torch.nn.Linear(100, 100, bias=False)
     model = torch.nn.Sequential(torch.nn.Linear(1000, 100, bias=False).requires_grad_(False), head, head)
     monkeypatch.setenv(tensor_roles.VARIABLE, str(tmp_path / "roles"))
@@ -31,6 +33,13 @@ def test_noise_sends_tied_parameters_and_masks_only_frozen_ones(tmp_path, monkey
     write_tensors(tmp_path / "model", arrays_of(model))
     shown = traffic(documents(tmp_path, settings).plan(), FirstModel.read(tmp_path / "model", tmp_path / "roles"), {})
     assert (shown["uploadPerSiteAndRound"], shown["downloadPerSiteAndRound"], "warning" in shown) == (up, down, warns)
+
+
+def test_a_secure_built_in_task_sends_a_tied_tensor_once_even_with_noise(tmp_path):
+    plan = documents(tmp_path, ("aggregation.secure=true", NOISE)).plan().model_copy(update={"model": Model()})
+    layout = Layout.of([TensorSpec(name, "F32", (250_000,)) for name in "ab"], header_with_aliases({"a": "b"}))
+    shown = traffic(plan, FirstModel(layout, tied=frozenset("a")), {})
+    assert shown["uploadPerSiteAndRound"] == shown["downloadPerSiteAndRound"] == "1.0 MB"
 
 
 def test_an_external_site_fetches_one_model_and_sends_nothing(tmp_path):
