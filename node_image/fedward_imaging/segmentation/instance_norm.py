@@ -6,33 +6,37 @@ adds up the voxels one by one in float32, which is wrong by a tenth of a standar
 
 from __future__ import annotations
 
-import copy
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import torch
 from torch.autograd.function import once_differentiable
 
 
-def keep_channels_last(network: torch.nn.Module) -> None:
-    """Make a network's 3D instance normalisation faster on a CPU. Its tensors keep their names and values."""
-    for layer in network.modules():
-        if type(layer) is torch.nn.InstanceNorm3d and layer.affine and not layer.track_running_stats:
-            layer.__class__ = _InstanceNorm3d
+@contextmanager
+def keeping_channels_last(network: torch.nn.Module) -> Iterator[None]:
+    """Make a network's 3D instance normalisation faster on a CPU. Its tensors keep their names and values.
+
+    PyTorch's own layers return afterwards, because only they can be exported, scripted and differentiated twice.
+    """
+    plain = (each for each in network.modules() if type(each) is torch.nn.InstanceNorm3d)
+    layers = [each for each in plain if each.affine and not each.track_running_stats]
+    for layer in layers:
+        layer.__class__ = _InstanceNorm3d
+    try:
+        yield
+    finally:
+        for layer in layers:
+            layer.__class__ = torch.nn.InstanceNorm3d
 
 
 class _InstanceNorm3d(torch.nn.InstanceNorm3d):
     def forward(self, input: torch.Tensor) -> torch.Tensor:  # noqa: A002 - PyTorch's name
-        is_traced = torch.jit.is_tracing()  # type: ignore[attr-defined, no-untyped-call]
-        if is_traced or not input.is_cpu or input.dtype != torch.float32:
+        if not input.is_cpu or input.dtype != torch.float32:
             return super().forward(input)
         normalised: torch.Tensor = _Normalise.apply(input, self.weight, self.bias, self.eps)  # type: ignore[no-untyped-call]
         return normalised
-
-    def __prepare_scriptable__(self) -> torch.nn.Module:
-        """Return PyTorch's own layer with the same parameters, which `torch.jit.script` then uses instead."""
-        plain = copy.copy(self)
-        plain.__class__ = torch.nn.InstanceNorm3d  # type: ignore[assignment]
-        return plain
 
 
 class _Normalise(torch.autograd.Function):

@@ -16,7 +16,6 @@ from fedward.weights import read_weights
 from fedward_autoconfig.segmentation.sides import mirrored_axes
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.doubts.buffers import add_profiles
-from fedward_imaging.segmentation.instance_norm import keep_channels_last
 from fedward_imaging.segmentation.probe_weights import find_backbone
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names, slice_axis
@@ -61,8 +60,6 @@ def build_network(plan: Plan) -> torch.nn.Module:
         built: torch.nn.Module = architecture(**arguments)
     except Exception as error:
         raise RefusedError(Reason.NETWORK_INVALID, f"model.network.args of {network.name}: {error}") from error
-    if network.row.gains_from_channels_last:
-        keep_channels_last(built)
     if regions := plan.training.largest_component:
         built.register_buffer(LARGEST_COMPONENT_VOTES, torch.zeros(len(regions)))
     add_profiles(built, plan, len(region_names(plan.data)))

@@ -7,7 +7,7 @@ import math
 import secrets
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any, Protocol
 
@@ -17,6 +17,7 @@ import fedward
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.augmentation import Crop
 from fedward_imaging.segmentation.cases import Item
+from fedward_imaging.segmentation.instance_norm import keeping_channels_last
 from fedward_imaging.segmentation.loading import load_batches, worker_count
 from fedward_imaging.segmentation.losses import supervised_loss
 from fedward_imaging.segmentation.networks import supervised_logits
@@ -116,7 +117,8 @@ def _fastest_layout(network: torch.nn.Module, plan: Plan) -> Iterator[None]:
     for kernel in kernels:
         kernel.data = kernel.data.clone(memory_format=layouts[kernel.ndim])
     try:
-        yield
+        with keeping_channels_last(network) if applies else nullcontext():
+            yield
     finally:
         for kernel in kernels:
             kernel.data = kernel.data.clone(memory_format=torch.contiguous_format)

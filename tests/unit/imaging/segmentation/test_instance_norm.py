@@ -4,8 +4,10 @@ import copy
 
 import pytest
 import torch
+from tests.unit.node.trainer.brats_folders import a_plan
 
-from fedward_imaging.segmentation.instance_norm import keep_channels_last
+from fedward_imaging.segmentation.instance_norm import keeping_channels_last
+from fedward_imaging.segmentation.networks import build_network
 
 pytestmark = pytest.mark.torch
 
@@ -16,7 +18,6 @@ def layers(channels):
     for parameter in own.parameters():
         torch.nn.init.normal_(parameter)
     exact = copy.deepcopy(own).double()
-    keep_channels_last(own)
     return own, exact
 
 
@@ -32,7 +33,8 @@ def test_values_and_gradients_are_those_of_pytorch(shape, layout):
         gradients = torch.autograd.grad((output * direction).sum(), [volumes, *network.parameters()])
         return [each.float() for each in (output, *gradients)]
 
-    torch.testing.assert_close(results(own, volumes), results(exact, volumes.double()), atol=1e-4, rtol=1e-4)
+    with keeping_channels_last(own):
+        torch.testing.assert_close(results(own, volumes), results(exact, volumes.double()), atol=1e-4, rtol=1e-4)
 
 
 @torch.inference_mode()
@@ -40,10 +42,14 @@ def test_a_crop_of_real_size_that_is_mostly_air_stays_exact():
     own, exact = layers(2)
     volumes = torch.full((1, 2, 128, 128, 128), 3.7).contiguous(memory_format=torch.channels_last_3d)
     volumes[..., :25].normal_(3)
-    assert (own(volumes) - exact(volumes.double())).abs().max() < 1e-4
+    with keeping_channels_last(own):
+        assert (own(volumes) - exact(volumes.double())).abs().max() < 1e-4
 
 
-def test_the_network_can_still_be_scripted():
-    own, _ = layers(2)
-    volumes = torch.randn(1, 2, 3, 4, 5)
-    torch.testing.assert_close(torch.jit.script(own)(volumes), own(volumes))
+def test_a_dynunet_has_pytorchs_own_layers_outside_its_training():
+    args = {"kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2] * 2, "filters": [2] * 3}
+    network = build_network(a_plan(model={"network": {"name": "DynUNet", "args": args}}))
+    with keeping_channels_last(network):
+        pass
+    kinds = {type(each) for each in network.modules() if isinstance(each, torch.nn.InstanceNorm3d)}
+    assert kinds == {torch.nn.InstanceNorm3d}
