@@ -27,7 +27,7 @@ from fedward_imaging.training.case_files import (
 )
 from fedward_protocol.quantities import CACHE_BYTES, CACHE_OVERFLOW_BYTES, read_variable
 
-__all__ = ["LIMIT", "OVERFLOW_FOLDER", "Arrays", "Cache", "available_memory", "is_cached", "nbytes_of"]
+__all__ = ["LIMIT", "OVERFLOW_FOLDER", "Arrays", "Cache", "available_memory", "is_cached"]
 
 LIMIT = CACHE_BYTES
 """Environment variable with the most bytes on disk, for volumes whose limit the file system does not show."""
@@ -151,7 +151,7 @@ class Cache:
             facts: JSON data about the case.
             spared_cases: The number of further cases of this size for which room must remain.
         """
-        nbytes = nbytes_of(arrays)
+        nbytes = sum(each.nbytes for each in arrays.values())
         with self._lock:
             if self._room() < nbytes * (1 + spared_cases):
                 self._not_on_disk += nbytes
@@ -204,8 +204,3 @@ class Cache:
         if not self._has_own_memory and available_memory() < self._memory / 2:
             return 0
         return max(0, _MEMORY_SHARE * self._memory - self._in_memory)
-
-
-def nbytes_of(arrays: Arrays) -> int:
-    """Return the bytes that a case's arrays take in the cache."""
-    return sum(each.nbytes for each in arrays.values())

@@ -24,16 +24,13 @@ from fedward_imaging.datasets.voxels.checks import check_case, check_each
 from fedward_imaging.datasets.voxels.recorded_checks import Facts, key_of_case
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
 from fedward_imaging.memory import memory_limit, memory_within_limit
-from fedward_imaging.training.cache import Arrays, Cache, nbytes_of
+from fedward_imaging.training.cache import Arrays, Cache
 from fedward_imaging.training.threads import one_torch_thread
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOVING_SHARE = 0.1
 """The share of the held-out cases for which room is spared, because reading the scans may move them to training."""
-_MEASURED_CASES = 5
-_LONGEST_DELAY_S = 1.0
-"""The most seconds that uncached scans may add to an average crop. A GPU trains on one in about a tenth of that."""
 
 _log = logging.getLogger(__name__)
 
@@ -58,7 +55,6 @@ class _Entry(Generic[T]):
         split: The split that the case is expected to get; empty if it gets none.
         key: The case's key in the cache; None if `training.cacheRate` leaves it out.
         spared_cases: The number of cases for which it must leave room in the cache.
-        nbytes: The size of its arrays, once it has been prepared.
         uncached: Its reader and its facts, if the cache had no room for it.
     """
 
@@ -68,8 +64,6 @@ class _Entry(Generic[T]):
     footprint: Footprint
     key: str | None = None
     spared_cases: int = 0
-    checked: Checked[T] | None = None
-    nbytes: int = 0
     uncached: tuple[CaseReader, dict[str, str]] | None = None
 
     @property
@@ -165,7 +159,7 @@ class PreparedCases(Generic[T]):
         `check_folder` can refuse the cases before any is read.
 
         Raises:
-            RefusedError: MEMORY_LIMIT_TOO_LOW or CACHE_TOO_SMALL; or as `Dataset.check`.
+            RefusedError: MEMORY_LIMIT_TOO_LOW, or as `Dataset.check`.
         """
         entries: list[_Entry[T]] = []
 
@@ -173,9 +167,8 @@ class PreparedCases(Generic[T]):
             if check_folder:
                 check_folder(folder)
             entries.extend(self._enter(folder, preview_splits(dataset.assume_usable())))
-            # A job that has begun goes on, however slowly.
-            if self._keeps_files and self._plan.rounds.count and not dataset.enrolment.has_begun():
-                self._check_room(entries)
+            if self._plan.rounds.count:
+                self._warn_of_shortage(entries)
             return self._check_all(folder, entries, threads)
 
         with one_torch_thread():
@@ -222,56 +215,35 @@ class PreparedCases(Generic[T]):
         if self._folders_left <= 0:
             self._cache.keep_only({each.key for each in self._entries if each.key})
 
-    def _check_room(self, entries: Sequence[_Entry[T]]) -> None:
-        """Refuse to begin if the training cases exceed the cache by so much that every site would wait for this one."""
+    def _warn_of_shortage(self, entries: Sequence[_Entry[T]]) -> None:
+        """Log a warning if the training cases may exceed the cache. The job goes on, however slowly."""
         chosen = [each for each in entries if each.key is not None]
-        training = [each for each in chosen if each.split == TRAINING]
-        footprints = [each.footprint for each in training]
-        need: float = sum(each.disk for each in footprints)
-        room = self._cache.capacity()
-        if _delay_s(footprints, need, room) <= _LONGEST_DELAY_S:
-            return
         # Headers give only an upper bound, because air and empty borders take no room.
-        sample = training[:: math.ceil(len(training) / _MEASURED_CASES)]
-        for entry in sample:
-            self._check_once(entry)
-        share = sum(each.nbytes for each in sample) / max(1, sum(each.footprint.disk for each in sample))
-        need *= share
-        if _delay_s(footprints, need, room) <= _LONGEST_DELAY_S:
-            return
-        cause = (
-            f"the preprocessed training scans need about {need / 2**30:.1f} GiB, and the cache holds "
-            f"{room / 2**30:.1f} GiB, so training would be many times slower"
-        )
-        remedy = self._cache.remedy(share * sum(each.footprint.disk for each in chosen))
-        raise RefusedError(Reason.CACHE_TOO_SMALL, cause, remedy)
+        need = sum(each.footprint.disk for each in chosen if each.split == TRAINING)
+        room = self._cache.capacity()
+        if need > room:
+            text = "%s: the preprocessed training scans need up to %.1f GiB, and the cache holds %.1f GiB; %s"
+            remedy = self._cache.remedy(sum(each.footprint.disk for each in chosen))
+            _log.warning(text, Reason.CACHE_TOO_SMALL.value, need / 2**30, room / 2**30, remedy)
 
     def _check_all(self, folder: Folder, entries: Sequence[_Entry[T]], threads: int) -> list[Checked[T]]:
         needs = [each.footprint.preparing for each in entries]
         order = sorted(range(len(entries)), key=lambda position: entries[position].priority)
         # A researcher's own code may run in several processes, which share the pod's memory.
         memory = self._cache.preparation_budget() if self._plan.model.is_built_in else None
-        return check_each(folder, lambda position: self._check_once(entries[position]), needs, threads, order, memory)
-
-    def _check_once(self, entry: _Entry[T]) -> Checked[T]:
-        if entry.checked is None:
-            entry.checked = self._check_case(entry)
-        return entry.checked
+        return check_each(folder, lambda position: self._check_case(entries[position]), needs, threads, order, memory)
 
     def _check_case(self, entry: _Entry[T]) -> Checked[T]:
         """Check and prepare a case, or take it from the cache."""
         folder, case = entry.folder, entry.case
         if entry.key and (found := self._cache.find(entry.key)):
             stored, facts = found
-            arrays = stored()
-            entry.nbytes = nbytes_of(arrays)
             recalled: Facts = decode(Facts, facts["checked"])
-            return recalled.as_checked(case, self._wrap(CaseReader(stored), arrays))
+            return recalled.as_checked(case, self._wrap(CaseReader(stored), stored()))
         home = folder.home_of(case)
         checked: Checked[Any] = check_case(folder, case, self._channels, lambda _, scan: self._prepare(home, scan))
         if checked.kept is None:
             return checked
-        entry.nbytes = nbytes_of(checked.kept)
         reader = CaseReader(partial(self._prepare_again, folder, case), entry.footprint.preparing)
         if entry.key is not None:
             facts = {"checked": encode(Facts, Facts.of(folder, checked)).decode()}
@@ -324,11 +296,3 @@ class PreparedCases(Generic[T]):
         job = self._plan.digest()
         keys = ((case.name, key_of_case(folder, case, self._channels)) for case in cases)
         return [digest_of(job, name, key).hex() if key else "" for name, key in keys]
-
-
-def _delay_s(training: Sequence[Footprint], need: float, room: int) -> float:
-    """Return the seconds that an average crop takes to preprocess, if only `room` of `need` bytes are cached."""
-    if need <= room:
-        return 0.0
-    uncached_share = 1 - room / need
-    return uncached_share * sum(each.cpu_s for each in training) / len(training)

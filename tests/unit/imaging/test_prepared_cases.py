@@ -15,7 +15,7 @@ from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.training.cache import LIMIT, Cache
 from fedward_imaging.training.case_files import FOLDER
 from fedward_protocol.datasets import enrolment
-from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.reasons import Reason
 
 pytestmark = pytest.mark.torch
 
@@ -87,33 +87,14 @@ def test_a_case_that_moves_to_training_when_the_scans_are_read_is_cached(data):
     assert cached(load(data, cache_for(1), plan).training) == 1
 
 
-def test_a_disk_that_would_slow_training_many_times_is_reported_after_a_few_scans(data):
-    scans = []
-    with pytest.raises(RefusedError) as refused:
-        load(data, cache_for(4), on_scan=lambda: scans.append(1), cpu_s=16)
-    assert refused.value.reason is Reason.CACHE_TOO_SMALL
-    assert len(scans) <= 5
-
-
-@pytest.mark.parametrize(
-    ("room", "rate", "estimates"),
-    [
-        pytest.param(TRAINING_CASES, 1, {"cpu_s": 16, "disk": 3 * CASE_BYTES}, id="scans with much air"),
-        pytest.param(4, 1, {"cpu_s": 0.1}, id="scans that are quick to preprocess"),
-        pytest.param(4, 0.4, {"cpu_s": 16}, id="a job that asks for a small cache"),
-    ],
-)
-def test_a_harmless_or_accepted_shortage_stops_nothing_and_repeats_no_scan(data, room, rate, estimates):
-    scans = []
-    split = load(data, cache_for(room), a_plan(cacheRate=rate), on_scan=lambda: scans.append(1), **estimates)
+@pytest.mark.parametrize(("room", "rate", "is_short"), [(4, 1, True), (TRAINING_CASES, 1, False), (4, 0.4, False)])
+def test_a_shortage_is_named_before_the_first_scan_and_stops_nothing(data, caplog, room, rate, is_short):
+    logged = []
+    split = load(data, cache_for(room), a_plan(cacheRate=rate), on_scan=lambda: logged.append(caplog.text), cpu_s=16)
+    assert (Reason.CACHE_TOO_SMALL.value in logged[0]) == is_short
+    assert len(logged) == CASES
+    assert len(split.training) == TRAINING_CASES
     assert cached(split.training) == room
-    assert len(scans) == CASES
-
-
-def test_a_job_that_has_begun_resumes_on_a_small_disk(data, cohort):
-    load(data, cache_for(0))
-    cohort.found.replace(cohort.fixed)
-    assert len(load(data, cache_for(0), cpu_s=16).training) == TRAINING_CASES
 
 
 @pytest.mark.linux
