@@ -27,6 +27,7 @@ from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_matching import Doubt
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_outs
 from fedward_protocol.datasets.pools import is_pool
+from fedward_protocol.datasets.statistics import DatasetSize
 from fedward_protocol.reasons import RefusedError
 
 _OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
@@ -114,6 +115,7 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
         found.small_groups,
         declares_patients=found.declares_patients,
         declared_split=found.declared_split,
+        size=DatasetSize.of(found.statistics) if found.statistics and not with_statistics else None,
     )
 
 

@@ -31,7 +31,7 @@ from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_operator.api.site import Warnings
 from fedward_protocol.datasets.inspection import Count, OptOutCheck, Problem
 from fedward_protocol.datasets.split_sizes import DeclaredSplit
-from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.datasets.statistics import DatasetSize, Statistics
 from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name, SharedNoise
 
@@ -518,6 +518,7 @@ class InspectedDataset(Resource):
     inspected_at: Timestamp | None = Field(None, description="Time of the last inspection")
     reason: CamelCase | None = Field(None, description="Why there is no current result")
     message: Sentence | None = Field(None, description="The reason in a sentence")
+    size: DatasetSize | None = Field(None, description="Size of a dataset that shares no statistics; never shared")
 
 
 class SitePolicyStatus(Resource):

@@ -373,3 +373,4 @@ class InspectedDatasetDict(TypedDict, total=False):
     inspectedAt: str
     reason: str
     message: str
+    size: dict[str, Any]

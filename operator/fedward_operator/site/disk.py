@@ -1,7 +1,6 @@
 """Compare the disk space that a job needs at a hospital with what its policy provides, before anybody approves.
 
-The need is an upper bound from the dataset's statistics, so a shortage is only a warning. The trainer decides from the
-scans themselves. The result stays at the hospital.
+The need is a generous estimate from the dataset's inspection. A shortage is only a warning, and stays at the hospital.
 """
 
 from __future__ import annotations
@@ -24,11 +23,22 @@ def compare_disk(
 ) -> DiskInStatus | None:
     """Return a job's need, the room for it, and any shortage; None if the need is unknown.
 
-    The need is known for a built-in segmentation of a dataset with `share: statistics`. Only the training cases count
-    for a shortage, because the others are read just a few times. `claim_size` is that of the job's claim, if it exists.
+    The need is known for a built-in segmentation of an inspected dataset. Only the training cases count for a shortage,
+    because the others are read just a few times. `claim_size` is that of the job's claim, if it exists.
     """
-    statistics = inspected.shared.statistics if inspected and inspected.shared else None
-    need = disk_need(plan, statistics, is_external=plan.is_external(site)) if statistics else None
+    if inspected is None:
+        return None
+    shared = inspected.shared.statistics if inspected.shared else None
+    size = shared or inspected.size
+    if size is None:
+        return None
+    need = disk_need(
+        plan,
+        size,
+        min_cases=policy.privacy.min_cases,
+        declared=inspected.declared_split,
+        is_external=plan.is_external(site),
+    )
     if need is None:
         return None
     required = f"{max(1, volume_gib(need.total))}Gi"

@@ -236,6 +236,7 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
         patients=report.patients,
         declares_patients=report.declares_patients,
         declared_split=report.declared_split,
+        size=report.size,
         labelled=found.labelled,
         complete=found.complete,
         problems=found.problems or None,

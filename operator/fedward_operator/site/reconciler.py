@@ -194,7 +194,8 @@ class SiteJobReconciler:
         except ValueError:
             return {}  # the admission reports that
         inspected = InspectedDataset.model_validate(result)
-        disk = compare_disk(plan, seen.spec.site, policy, inspected, claim.size if claim else None)
+        rules = policy.for_dataset(seen.spec.dataset)
+        disk = compare_disk(plan, seen.spec.site, rules, inspected, claim.size if claim else None)
         return {"disk": cast(DiskInStatusDict, disk.as_stored())} if disk else {}
 
     def _scope_of_approval(self, job: SiteJobView, cover: StudyApprovalDict | None) -> SiteJobStatusDict:

@@ -25,7 +25,7 @@ from fedward_autoconfig.segmentation.topology import Topology
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S, weight_bytes
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
-from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.datasets.statistics import DatasetSize, Statistics
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.transport import is_rounded
@@ -123,7 +123,7 @@ def site_costs(plan: Plan, site: Statistics, machine: Machine) -> Costs | None:
     return Costs(step_s, preparation_s, scoring_s, _segmenting_seconds(plan, site, machine, crop_s, is_fitted=True))
 
 
-def case_footprint(plan: Plan, site: Statistics, *, is_large: bool = False) -> Footprint:
+def case_footprint(plan: Plan, site: Statistics | DatasetSize, *, is_large: bool = False) -> Footprint:
     """Estimate the memory, disk space and CPU time of a site's median case, or of one with its finest spacing."""
     fraction = max(site.nonzero_fraction, _LEAST_FRACTION)
     scan = _scan(site, site.fine_spacing if is_large else site.spacing, fraction)
@@ -162,7 +162,7 @@ def _segments(plan: Plan) -> bool:
     return task is not None and task.has_regions
 
 
-def _scan(site: Statistics, spacing: tuple[float, ...], nonzero_fraction: float = 1) -> ScanSize:
+def _scan(site: Statistics | DatasetSize, spacing: tuple[float, ...], nonzero_fraction: float = 1) -> ScanSize:
     """Estimate the size of a site's median scan at this spacing, including the zero background around it."""
     widening = nonzero_fraction ** (-1 / len(spacing))
     sides = zip(site.extent, spacing, strict=True)

@@ -17,9 +17,8 @@ from fedward_autoconfig.estimate.costs import (
     trains_only_a_linear_head,
 )
 from fedward_autoconfig.segmentation.transfers import transfer_seconds
-from fedward_protocol.datasets.patient_split import estimate_training
-from fedward_protocol.datasets.split_sizes import split_sizes
-from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.datasets.split_sizes import DeclaredSplit, split_sizes
+from fedward_protocol.datasets.statistics import DatasetSize, Statistics
 from fedward_protocol.datasets.validation_sample import sample_size
 from fedward_protocol.plan import Plan
 from fedward_protocol.workload import CaseCounts, finally_validated, label_checks, tested
@@ -151,7 +150,7 @@ def estimate_site(
     if costs is None:
         return None
     cases = _expected_cases(plan, site, min_cases, is_external=is_external)
-    steps = 0 if is_external else round_steps(plan, site)
+    steps = 0 if is_external else round_steps(plan, site, min_cases)
     return SiteEstimate(plan, cases, steps, costs, site_traffic(plan, site), is_external)
 
 
@@ -161,30 +160,48 @@ def job_phases(sites: Collection[SiteEstimate]) -> Mapping[Phase, float]:
     return {phase: max(each[phase] for each in by_site) for phase in Phase}
 
 
-def disk_need(plan: Plan, site: Statistics, *, is_external: bool = False) -> DiskNeed | None:
+def disk_need(
+    plan: Plan,
+    site: Statistics | DatasetSize,
+    *,
+    min_cases: int = 0,
+    declared: DeclaredSplit | None = None,
+    is_external: bool = False,
+) -> DiskNeed | None:
     """Estimate the cache that a site needs for a job; None if that is unknown for its task or program."""
     case_bytes = case_footprint(plan, site).disk if plan.model.is_built_in else 0
     if not case_bytes:
         return None
-    cached_bytes = plan.training.cache_rate * case_bytes
-    training = _expected_cases(plan, site, 0, is_external=is_external).training if plan.rounds.count else 0
-    return DiskNeed(round(training * cached_bytes), round(site.cases * cached_bytes))
+    cases = _expected_cases(plan, site, min_cases, declared, is_external=is_external)
+    cached = int(plan.training.cache_rate * site.cases)
+    # The cache takes the training cases first.
+    training = min(cases.training, cached) if plan.rounds.count else 0
+    return DiskNeed(training * case_bytes, cached * case_bytes)
 
 
-def round_steps(plan: Plan, site: Statistics) -> int:
+def round_steps(plan: Plan, site: Statistics, min_cases: int = 0) -> int:
     """Return a training site's optimiser steps through the network in one round."""
     if trains_only_a_linear_head(plan):
         return 0
     training = plan.training
-    held_out = plan.data.validation_fraction + plan.data.test_share
-    samples = estimate_training(site.patients if training.differential_privacy else site.cases, held_out)
+    if training.differential_privacy:
+        samples = split_sizes(site.patients, plan.data, min_cases).training
+    else:
+        samples = _expected_cases(plan, site, min_cases, is_external=False).training
     return training.local_steps or (training.local_epochs or 1) * math.ceil(samples / training.batch_size)
 
 
-def _expected_cases(plan: Plan, site: Statistics, min_cases: int, *, is_external: bool) -> CaseCounts:
+def _expected_cases(
+    plan: Plan,
+    site: Statistics | DatasetSize,
+    min_cases: int,
+    declared: DeclaredSplit | None = None,
+    *,
+    is_external: bool,
+) -> CaseCounts:
     if is_external:
         return CaseCounts(training=0, validation=0, sampled=0, test=site.cases)
-    sizes = split_sizes(site.patients, plan.data, min_cases)
+    sizes = split_sizes(site.patients, plan.data, min_cases, declared)
     sampled = sizes.validation
     if plan.compares_on_samples:
         sampled = sample_size(sizes.validation, plan.evaluation.sample_fraction or 1, min_cases)

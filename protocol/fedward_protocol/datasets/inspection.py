@@ -14,7 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.split_sizes import DeclaredSplit
-from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.datasets.statistics import DatasetSize, LabelStatistics, Statistics
 from fedward_protocol.reasons import Reason
 
 LONGEST_REPORT = 4096
@@ -132,6 +132,7 @@ class Report:
             0.4.
         declares_patients: whether the dataset declares each case's patient; None from a trainer image before 0.7.
         declared_split: the patients by the dataset's own split; None from a trainer image before 0.10.
+        size: the number and size of the scans, if no statistics were requested; None before 0.10.
     """
 
     inspection: Inspection
@@ -142,6 +143,7 @@ class Report:
     opt_outs: OptOutCheck | None = None
     declares_patients: bool | None = None
     declared_split: DeclaredSplit | None = None
+    size: DatasetSize | None = None
 
     def parts(self) -> list[str]:
         """Serialise the report, and cut the text into pieces that each fit a Kubernetes termination message.
@@ -158,6 +160,7 @@ class Report:
             groups += ("\n" if self.opt_outs else "\n\n") + json.dumps(self.declares_patients)
             if self.declared_split is not None:
                 groups += f"\n{self.declared_split.model_dump_json(exclude_defaults=True)}"
+                groups += f"\n{self.size.model_dump_json()}" if self.size else ""
         if len(text) + len(packed) + len(groups) <= REPORT_PARTS * LONGEST_REPORT:
             text += packed
         text += groups
@@ -166,7 +169,7 @@ class Report:
     @classmethod
     def read(cls, text: str) -> Report | None:
         """Parse the concatenated termination messages of an inspection, which may hold only counts; None if invalid."""
-        first, second, third, fourth, fifth, sixth, seventh, *_ = [*text.split("\n"), "", "", "", "", "", ""]
+        first, second, third, fourth, fifth, sixth, seventh, eighth, *_ = text.split("\n") + [""] * 7
         inspection = Inspection.read(first)
         if inspection is None:
             return None
@@ -189,8 +192,14 @@ class Report:
             declared_split = DeclaredSplit.model_validate_json(seventh)
         except ValueError:
             declared_split = None
+        try:
+            size = DatasetSize.model_validate_json(eighth)
+        except ValueError:
+            size = None
         statistics = unpack_statistics(third)
-        return cls(inspection, known, statistics, patients, small_groups, opt_outs, declares_patients, declared_split)
+        return cls(
+            inspection, known, statistics, patients, small_groups, opt_outs, declares_patients, declared_split, size
+        )
 
 
 def show_counts(counts: Mapping[str, int]) -> str:

@@ -122,3 +122,18 @@ class Statistics(Frozen):
     def target(self, name: str) -> TargetStatistics | None:
         """Return a target by any spelling of its name."""
         return next((target for target in self.targets if class_name(target.name) == class_name(name)), None)
+
+
+class DatasetSize(Frozen):
+    """The part of a dataset's statistics from which its own hospital estimates a job's disk space."""
+
+    cases: Count = Field(description="Usable cases")
+    patients: Count = Field(description="Their patients")
+    spacing: PerAxis = Field(description="Median distance between voxels, in millimetres")
+    fine_spacing: PerAxis = Field(description="Its 10th percentile")
+    extent: PerAxis = Field(description="Median size of the box around the non-zero voxels, in millimetres")
+    nonzero_fraction: float = Field(ge=0, le=1, description="Median share of a scan that this box covers")
+
+    @classmethod
+    def of(cls, statistics: Statistics) -> DatasetSize:
+        return cls(**{name: getattr(statistics, name) for name in cls.model_fields})

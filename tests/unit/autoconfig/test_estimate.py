@@ -5,7 +5,8 @@ from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
 
 from fedward_autoconfig import configure
 from fedward_autoconfig.estimate.costs import GPU
-from fedward_autoconfig.estimate.phases import Phase, estimate_site
+from fedward_autoconfig.estimate.phases import Phase, disk_need, estimate_site
+from fedward_protocol.datasets.split_sizes import DeclaredSplit
 from fedward_protocol.workload import validations_after
 
 GIVEN = {"data": {"testFraction": 0.2}, "aggregation": {"secure": True}}
@@ -35,6 +36,23 @@ def test_the_phases_are_those_counted_by_hand(sites):
 def test_a_site_whose_min_cases_forbids_a_sample_validates_everybody():
     estimate = estimate_site(plan_for(*[livers()] * 3, **GIVEN), livers(), GPU, min_cases=10)
     assert estimate.phases[Phase.VALIDATION] == pytest.approx(3 * 60 * SCORED_CT_S)
+
+
+@pytest.mark.parametrize(("min_cases", "trained"), [(0, 6), (5, 10)])
+def test_the_steps_follow_the_split_that_is_fitted_to_min_cases(min_cases, trained):
+    plan = plan_for(
+        livers(10), data={"testFraction": 0.2, "fitSplit": True}, training={"localEpochs": 1, "batchSize": 1}
+    )
+    assert estimate_site(plan, livers(10), GPU, min_cases=min_cases).round_steps == trained
+
+
+@pytest.mark.parametrize(
+    ("rate", "declared", "share"),
+    [(1, None, 0.6), (0.5, None, 1), (1, DeclaredSplit(training=270, validation=15, test=15), 0.9)],
+)
+def test_the_disk_for_training_follows_the_split_and_the_cache_rate(rate, declared, share):
+    need = disk_need(plan_for(*[livers()] * 3, training={"cacheRate": rate}, **GIVEN), livers(), declared=declared)
+    assert need.training / need.total == pytest.approx(share)
 
 
 def test_an_external_site_tests_all_cases_and_fetches_one_model():

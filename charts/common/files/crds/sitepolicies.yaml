@@ -1475,6 +1475,59 @@ spec:
                       type: string
                       description: The reason in a sentence
                       maxLength: 2048
+                    size:
+                      type: object
+                      description: Size of a dataset that shares no statistics; never shared
+                      required:
+                      - cases
+                      - patients
+                      - spacing
+                      - fineSpacing
+                      - extent
+                      - nonzeroFraction
+                      properties:
+                        cases:
+                          type: integer
+                          description: Usable cases
+                          minimum: 0
+                          maximum: 10000000
+                        patients:
+                          type: integer
+                          description: Their patients
+                          minimum: 0
+                          maximum: 10000000
+                        spacing:
+                          type: array
+                          description: Median distance between voxels, in millimetres
+                          minItems: 2
+                          maxItems: 3
+                          items:
+                            type: number
+                            minimum: 0
+                            exclusiveMinimum: true
+                        fineSpacing:
+                          type: array
+                          description: Its 10th percentile
+                          minItems: 2
+                          maxItems: 3
+                          items:
+                            type: number
+                            minimum: 0
+                            exclusiveMinimum: true
+                        extent:
+                          type: array
+                          description: Median size of the box around the non-zero voxels, in millimetres
+                          minItems: 2
+                          maxItems: 3
+                          items:
+                            type: number
+                            minimum: 0
+                            exclusiveMinimum: true
+                        nonzeroFraction:
+                          type: number
+                          description: Median share of a scan that this box covers
+                          minimum: 0
+                          maximum: 1
               inheritsRules:
                 type: boolean
                 description: True if datasets inherit single rules; before 0.9, their sections replaced the policy's

@@ -28,6 +28,7 @@ from fedward_operator.site.reconciler import (
     build_status,
     decide,
 )
+from fedward_protocol.datasets.statistics import DatasetSize
 from fedward_protocol.plan import Data, Training
 
 DIGEST = "a" * 64
@@ -398,12 +399,15 @@ def test_a_trainer_that_its_node_keeps_stopping_fails_after_twenty_replacements(
         (15, {}, None, "9Gi", False),
     ],
 )
+@pytest.mark.parametrize("shares_statistics", [True, False])
 async def test_status_review_and_doctor_name_a_shortage_of_disk_space_before_the_approval(
-    caches, cases, storage, claim, required, is_short
+    caches, cases, storage, claim, required, is_short, shares_statistics
 ):
     plan = plan_for(data=Data(dataset="brats", modalities=["ct"]), training=Training(patch=[128] * 3))
     statistics = factories.site((512, 512, 512), cases=cases, channels=["ct"])
     inspected = InspectedDataset(name="brats", basis="0" * 32, shared={"name": "brats", "statistics": statistics})
+    if not shares_statistics:
+        inspected = InspectedDataset(name="brats", basis="0" * 32, size=DatasetSize.of(statistics))
     rules = policy(approval="manual", **storage)
     caches.policies.put(resource("policy", rules) | {"status": {"datasets": [inspected.as_stored()]}})
     job = resource("brain", site_job(plan))

@@ -76,6 +76,7 @@ def test_an_inspection_reports_statistics_only_on_request(tmp_path, monkeypatch,
     report = Report.read((tmp_path / "message").read_text())
     assert report.inspection.complete == 5
     assert (report.statistics and report.statistics.cases) == cases
+    assert (report.size and report.size.cases) == (5 if share == "counts" else None)
 
 
 def test_a_warning_about_many_cases_of_one_patient_is_not_shared(tmp_path, monkeypatch):
