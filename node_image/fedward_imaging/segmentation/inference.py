@@ -11,6 +11,7 @@ import itertools
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -27,6 +28,7 @@ from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.memory import memory_budget
 from fedward_imaging.segmentation.confidence import LEAST_PROBABILITY, SoftDice
 from fedward_imaging.segmentation.fitted_windows import Windows, fill_with_background, fit_windows
+from fedward_imaging.segmentation.instance_norm import keeping_channels_last
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
@@ -282,7 +284,9 @@ def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch
     device = next(network.parameters()).device
     half = half_precision(device) if plan.training.amp else None
     images = images.to(device)
-    with mixed_precision(device, half):
+    gains = plan.model.network_row.gains_from_channels_last and device.type == "cpu"
+    layout = keeping_channels_last(network) if gains else nullcontext()
+    with layout, mixed_precision(device, half):
         logits = forward(network, images, plan)
         if axes := [2 + axis for axis in prediction_axes(plan)]:
             mirrored = forward(network, images.flip(axes), plan).flip(axes)
