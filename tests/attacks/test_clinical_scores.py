@@ -60,6 +60,10 @@ async def leaves(site, min_cases=5, limits=None, **cohort):
     return left
 
 
+def in_any_form(left):
+    return {*left.metrics, *left.summaries.rounded}
+
+
 def measures(names):
     return set(filter(None, map(clinical_measure, names)))
 
@@ -89,26 +93,27 @@ async def test_removing_one_of_min_cases_patients_keeps_what_would_show_the_rest
     assert measures(left.metrics) == set(CLINICAL) - set(withheld)
     assert measures(left.metrics) - measures(left.summaries.moments) == set(padded)
     assert all(left.metrics[name].count == left.metrics["dice"].count for name in padded)
+    assert all(each.patients == len(cohort[1:]) for each in left.summaries.rounded.values())
     assert not left.summaries.group_sizes
 
 
 async def test_many_healthy_scans_of_one_patient_are_no_group(site):
     cohort = {"tumour": [FOUND] * 10 + [HEALTHY] * 6, "patients": [*range(10), *[0] * 6]}
     assert FALSE_LESIONS in (await leaves(site, min_cases=0, **cohort)).metrics
-    assert FALSE_LESIONS not in measures((await leaves(site, **cohort)).metrics)
+    assert FALSE_LESIONS not in measures(in_any_form(await leaves(site, **cohort)))
 
 
 async def test_many_ill_scans_of_one_patient_are_no_group(site):
     cohort = [FALSE_ALARM] * 10 + [FOUND] * 5
     assert "dice" in (await leaves(site, tumour=cohort)).metrics
-    assert not (await leaves(site, tumour=cohort, patients=[*range(10), *[10] * 5])).metrics
+    assert not in_any_form(await leaves(site, tumour=cohort, patients=[*range(10), *[10] * 5]))
 
 
 async def test_healthy_visits_of_ill_patients_do_not_hide_the_only_healthy_patient(site):
     cohort = [FOUND] * 10 + [HEALTHY] * 6
     assert FALSE_LESIONS in (await leaves(site, tumour=cohort, patients=[*range(10), *range(6)])).metrics
     left = await leaves(site, tumour=cohort, patients=[*range(10), *range(5), 10])
-    assert FALSE_LESIONS not in measures(left.metrics)
+    assert FALSE_LESIONS not in measures(in_any_form(left))
 
 
 async def test_no_count_shows_that_one_patient_lacks_a_region(site):
@@ -122,10 +127,17 @@ async def test_one_patients_false_lesions_do_not_follow_from_the_sum_over_region
     assert [name for name in left.metrics if name.startswith(FALSE_LESIONS)] == ["false_lesions_liver"]
 
 
+async def test_two_roundings_do_not_give_one_patients_false_lesions(site):
+    # The tumour's 3 means 2 to 4. A total of 21 means 20 to 22, and the liver has exactly 20, which would leave 2.
+    left = await leaves(site, liver=[TWO_FALSE] * 10, tumour=[TWO_FALSE] + [FOUND] * 9)
+    assert left.metrics["false_lesions_liver"].sum == 20
+    assert {name: each.sum for name, each in left.summaries.rounded.items()} == {"false_lesions_tumour": 3}
+
+
 async def test_a_rare_region_does_not_follow_from_the_scores_of_all_regions(site):
     cohort = {"liver": [FOUND] * 12, "spleen": [FOUND] * 12, "tumour": [TWO_FALSE] + [HEALTHY] * 11}
     left = await leaves(site, **cohort)
-    assert set(filter(clinical_measure, left.metrics)) == {f"{measure}_spleen" for measure in CLINICAL}
+    assert set(filter(clinical_measure, in_any_form(left))) == {f"{measure}_spleen" for measure in CLINICAL}
 
 
 async def test_the_only_patient_with_two_drawn_regions_does_not_follow_from_their_mean(site):
@@ -134,7 +146,7 @@ async def test_the_only_patient_with_two_drawn_regions_does_not_follow_from_thei
     assert exposed["sensitivity_cyst"].sum + exposed["sensitivity_tumour"].sum - exposed["sensitivity"].sum == 0.75
 
     left = await leaves(site, **cohort)
-    assert set(left.metrics) & set(CLINICAL) == {PRECISION, FALSE_LESIONS}
+    assert in_any_form(left) & set(CLINICAL) == {PRECISION, FALSE_LESIONS}
 
 
 @pytest.mark.parametrize(("most", "expected"), [(3, []), (7, OF_VOXELS), (9, OF_VOXELS + OF_LESIONS)])
@@ -147,7 +159,7 @@ async def test_clinical_scores_leave_neither_with_noise_nor_as_gains(site):
     new_job(site, epsilon=50, classifies=False)
     left = await released(site, evaluation(site, tumour=[FOUND] * 30))
     assert "dice" in left.summaries.noisy_means
-    assert not measures([*left.metrics, *left.summaries.noisy_means])
+    assert not measures([*in_any_form(left), *left.summaries.noisy_means])
 
     new_job(site, classifies=False)
     alone = site.plan.evaluation.model_copy(update={"train_alone": True})

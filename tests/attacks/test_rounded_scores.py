@@ -44,8 +44,8 @@ async def test_the_last_digits_of_a_mean_show_no_numbers_of_lesions(site):
     assert one == other
 
 
-@pytest.mark.parametrize("in_core", [[2] * 6, [0] * 6])
-async def test_one_patients_nested_false_positives_do_not_follow_from_the_regions(site, in_core):
+@pytest.mark.parametrize(("in_core", "rounded"), [([2] * 6, "false_lesions"), ([0] * 6, "false_lesions_core")])
+async def test_one_patients_nested_false_positives_do_not_follow_from_the_regions(site, in_core, rounded):
     # The first patient's false cores lie outside the false tumours if those of the others lie inside, and the reverse.
     of_scans = [9 if in_core[0] else 7, *[7] * 5]
     values = {"false_lesions": of_scans, "false_lesions_tumour": [7] * 6, "false_lesions_core": [2, *in_core[1:]]}
@@ -54,7 +54,7 @@ async def test_one_patients_nested_false_positives_do_not_follow_from_the_region
     left = await leaves(site, fedward.Scores(replace(single, drawn={"tumour": [True] * 6, "core": [True] * 6})))
     assert "false_lesions_tumour" in left.metrics
     assert "false_lesions" not in left.metrics
-    assert "false_lesions" in left.summaries.rounded
+    assert set(left.summaries.rounded) == {rounded}
 
 
 @pytest.mark.parametrize(
