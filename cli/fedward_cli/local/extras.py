@@ -56,11 +56,15 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
     if plan.model.local:  # the delivered model is incomplete, and its outlines are not those that were scored
         return
     (folder.out / EXAMPLES).mkdir(exist_ok=True)
-    outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in plan.quorum_sites[:_MAX_EXAMPLE_SITES]}
+    result = read_result(folder.out)
+    # The examples are validation cases, and a site that is small for its minCases has none.
+    validating = {site.name for site in result.sites if site.validation_cases}
+    preferred = sorted(plan.quorum_sites, key=lambda site: site not in validating)
+    outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in preferred[:_MAX_EXAMPLE_SITES]}
     missing = {site: out for site, out in outs.items() if not out.exists()}
     threads = max(1, cores() // max(1, len(missing)))
     common = ["examples", "--plan", str(folder.plan), "--model", str(folder.model)]
-    if rule := read_result(folder.out).decision_rule:
+    if rule := result.decision_rule:
         common += ["--thresholds", json.dumps(rule.thresholds())]
     await asyncio.gather(
         *(
