@@ -29,12 +29,15 @@ class SiteSize:
         min_cases: The `minCases` of its policy.
         statistics: Its statistics, which show how common each class and label is.
         counted: The sizes of the job's split, if it has been drawn from the data. Otherwise they are calculated.
+        earlier: The `data` section of the job of `model.initial`, if the site keeps that job's split. The sizes are
+            then only an estimate, because the dataset may have been smaller at that time.
     """
 
     patients: int
     min_cases: int
     statistics: Statistics | None = None
     counted: SplitSizes | None = None
+    earlier: Data | None = None
 
     @property
     def smallest_group(self) -> int:
@@ -42,7 +45,7 @@ class SiteSize:
 
     def sizes(self, data: Data) -> SplitSizes:
         """Return the sizes of the splits if this site trains."""
-        return self.counted or split_sizes(self.patients, data, self.min_cases)
+        return self.counted or split_sizes(self.patients, self.earlier or data, self.min_cases)
 
     def count_lacking(self, split: Split, data: Data) -> int:
         """Return how many more patients the dataset needs before a drawn split has `min_cases` of them."""

@@ -26,7 +26,7 @@ from fedward_operator.hub.planning import (
     resolve,
     selected_sites,
 )
-from fedward_operator.hub.withheld_scores import Outlook
+from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
@@ -171,7 +171,7 @@ class JobFile:
             # The data are read without the earlier cohorts, in which patients may have another split.
             counted = None if self.has_earlier_cohorts else split
             sizes[site] = SiteSize(split.patients, self.min_cases[site], self.site_data.statistics.get(site), counted)
-        return sizes
+        return with_earlier_splits(sizes, self.earlier) if self.has_earlier_cohorts else sizes
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.

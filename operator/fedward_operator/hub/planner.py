@@ -42,7 +42,7 @@ from fedward_operator.hub.planning import (
     without_automatic_test,
 )
 from fedward_operator.hub.statistics import SharedData, shared_data
-from fedward_operator.hub.withheld_scores import Outlook, shared_sizes
+from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, with_earlier_splits
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
@@ -198,7 +198,7 @@ class Planner:
             ancestors = earlier.plan.lineage if earlier and Capability.ANCESTORS in capabilities else ()
             of_all_sites = shared_data(spec.data.dataset, self._heartbeats(sites))
             statistics = of_all_sites.statistics
-            sizes = shared_sizes(statistics, of_all_sites.min_cases)
+            sizes = with_earlier_splits(shared_sizes(statistics, of_all_sites.min_cases), earlier)
             on_cpus = heartbeats.keys() - with_gpu
             job, choices = configured(
                 job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier, sizes=sizes, cpu_sites=on_cpus

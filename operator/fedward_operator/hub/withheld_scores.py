@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.small_sites import SiteSize, Split, chance_of_scores, chances_of_regions
 from fedward_operator.api.typed_dicts import SiteOutlookDict
 from fedward_protocol.advice import Advice
@@ -110,6 +111,8 @@ class Outlook:
         size: int = getattr(sizes, split)
         takes_part = self._plan.is_external(name) or sizes.training >= site.smallest_group
         if size < site.smallest_group or not takes_part:
+            if site.earlier:
+                return Answer("unlikely", "keeps its earlier split")
             return Answer("no", self._describe_lack(name, split))
         if split == "training":
             return Answer("yes")
@@ -146,7 +149,8 @@ class Outlook:
             return Answer("unlikely", "too few of a class" if data.targets else "too few with a label")
         by_region = {} if has_noise else chances_of_regions(site, size, data)
         rare = tuple(region for region, each in by_region.items() if each < _LIKELY)
-        return Answer("yes" if chance >= _CERTAIN else "probably", rare_regions=rare)
+        is_certain = chance >= _CERTAIN and site.earlier is None
+        return Answer("yes" if is_certain else "probably", rare_regions=rare)
 
     def _answers(self, split: Split) -> dict[str, Answer]:
         return {name: self.answer(name, split) for name in self._plan.sites if self._uses(name, split)}
@@ -204,6 +208,8 @@ class Outlook:
     def _remedy_for_scores(self, split: Split, affected: Mapping[str, Answer]) -> str:
         if all(map(self._plan.is_external, affected)):
             return "ask for more patients"
+        if all(self._sites[name].earlier for name in affected):
+            return f"train without model.initial and with a larger {split} split, or add a site"
         if split == "validation":
             return "raise data.validationFraction"
         enlarge = "lower data.fold.count" if self._plan.data.fold else "raise data.testFraction"
@@ -219,7 +225,7 @@ class Outlook:
         """Return the condition of a warning that rests on the job's fractions, and not on a counted split."""
         if all(self._sites[name].counted or self._plan.is_external(name) for name in affected):
             return ""
-        return " unless a site has its own split"
+        return " unless a site has its own or an earlier split"
 
 
 def describe_lack(patients: int) -> str:
@@ -230,6 +236,15 @@ def describe_lack(patients: int) -> str:
 def shared_sizes(statistics: Mapping[str, Statistics], min_cases: Mapping[str, int]) -> dict[str, SiteSize]:
     """Return what the hub knows about the size of each site that shares its statistics."""
     return {name: SiteSize(each.patients, min_cases.get(name, 0), each) for name, each in statistics.items()}
+
+
+def with_earlier_splits(sizes: Mapping[str, SiteSize], earlier: EarlierModel | None) -> dict[str, SiteSize]:
+    """Mark the sites whose patients keep the split that they had for `model.initial`."""
+    marked = dict(sizes)
+    if earlier:
+        for name in sizes.keys() & earlier.plan.training_sites:
+            marked[name] = replace(sizes[name], earlier=earlier.plan.data)
+    return marked
 
 
 def withheld_scores(plan: Plan, statistics: Mapping[str, Statistics], min_cases: Mapping[str, int]) -> list[str]:

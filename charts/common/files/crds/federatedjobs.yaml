@@ -1590,7 +1590,8 @@ spec:
                       minimum: 0
               outlook:
                 type: array
-                description: What each site can contribute, by its statistics when the plan was made
+                description: What each site can contribute, by its statistics when the plan was made. A split that its dataset
+                  declares, or that it keeps for an approved study, can change the answers
                 maxItems: 256
                 items:
                   type: object

@@ -162,7 +162,10 @@ class FederatedJobStatus(Resource):
         None, max_length=MOST_DATA_WARNINGS, description="Warnings about the data when the plan was made, by code"
     )
     outlook: tuple[SiteOutlook, ...] | None = Field(
-        None, max_length=256, description="What each site can contribute, by its statistics when the plan was made"
+        None,
+        max_length=256,
+        description="What each site can contribute, by its statistics when the plan was made. A split that its "
+        "dataset declares, or that it keeps for an approved study, can change the answers",
     )
     sites: tuple[SiteInJob, ...] = Field(
         (), max_length=256, description="Selected sites", json_schema_extra=keyed_by("name")

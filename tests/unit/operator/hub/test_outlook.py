@@ -20,7 +20,7 @@ from fedward_node.trainer.evaluations import Evaluations
 from fedward_node.trainer.program import Result
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import configured, resolve
-from fedward_operator.hub.withheld_scores import Outlook, shared_sizes
+from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, with_earlier_splits
 from fedward_protocol.datasets.statistics import LabelStatistics
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.reasons import RefusedError
@@ -43,7 +43,7 @@ def plan_at_hub(sites, min_cases, versions=(), earlier=None, **given):
     document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata}
     job = FederatedJob.model_validate(document | {"spec": factories.job_spec(sites, **given)})
     statistics = factories.named(sites)
-    sizes = shared_sizes(statistics, factories.named(min_cases))
+    sizes = with_earlier_splits(shared_sizes(statistics, factories.named(min_cases)), earlier)
     job, _ = configured(job, statistics, has_gpu=False, versions=versions, earlier=earlier, sizes=sizes)
     plan = resolve(job, {name: {} for name in statistics}, None, "example.org")
     return plan, Outlook(plan, sizes)
@@ -165,3 +165,22 @@ def test_a_continued_job_draws_as_the_earlier_one_did(version):
     first, _ = plan_at_hub(sites, [5], [version])
     second, _ = plan_at_hub(sites, [5], earlier=EarlierModel(first), model={"initial": {"job": "first"}})
     assert second.data.fit_split == first.data.fit_split
+
+
+def test_a_continued_job_without_automatic_settings_keeps_the_fitted_split():
+    sites = [with_tumours(6)]
+    first, _ = plan_at_hub(sites, [5], data={"testFraction": 0.2})
+    model = {"auto": None, "network": {}, "initial": {"job": "first"}}
+    settings = {"model": model, "data": {"testFraction": 0.2}, "rounds": {"count": 1}}
+    second, outlook = plan_at_hub(sites, [5], earlier=EarlierModel(first), **settings)
+    assert outlook.missed_quorum() is None
+    assert second.data.fits_split
+
+
+@pytest.mark.parametrize(("earlier_data", "verdict"), [({}, "unlikely"), ({"testFraction": 0.2}, "probably")])
+def test_only_a_new_site_of_a_continued_job_is_promised_a_test(earlier_data, verdict):
+    first, _ = plan_at_hub([with_tumours(40)], [5], data=earlier_data)
+    settings = {"model": {"initial": {"job": "first"}}, "data": {"testFraction": 0.2}}
+    second, outlook = plan_at_hub([with_tumours(40)] * 2, [5, 5], earlier=EarlierModel(first), **settings)
+    verdicts = {name in first.sites: outlook.answer(name, "test").verdict for name in second.sites}
+    assert verdicts == {True: verdict, False: "yes"}
