@@ -20,7 +20,7 @@ from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset
 from fedward_imaging.datasets.record.encoding import decode, encode
 from fedward_imaging.datasets.record.versions import digest_of
-from fedward_imaging.datasets.voxels.checks import check_case, check_each
+from fedward_imaging.datasets.voxels.checks import check_case, check_each, has_same_voxels
 from fedward_imaging.datasets.voxels.recorded_checks import Facts, key_of_case
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
 from fedward_imaging.memory import memory_limit, memory_within_limit
@@ -244,7 +244,8 @@ class PreparedCases(Generic[T]):
         checked: Checked[Any] = check_case(folder, case, self._channels, lambda _, scan: self._prepare(home, scan))
         if checked.kept is None:
             return checked
-        reader = CaseReader(partial(self._prepare_again, folder, case), entry.footprint.preparing)
+        without_arrays = replace(checked, kept=None)
+        reader = CaseReader(partial(self._prepare_again, entry, without_arrays), entry.footprint.preparing)
         if entry.key is not None:
             facts = {"checked": encode(Facts, Facts.of(folder, checked)).decode()}
             if read := self._cache.keep(checked.kept, entry.key, facts, entry.spared_cases):
@@ -264,7 +265,7 @@ class PreparedCases(Generic[T]):
 
     def _cache_moved(self, entries: Sequence[_Entry[T]], checked: CheckedDataset[T]) -> None:
         """Give the spared room to the cases that were expected to be held out, and train after all."""
-        if not any(each.uncached for each in entries):
+        if not any(each.uncached or each.key is None for each in entries):
             return
         splits = preview_splits(checked)
         has_room = True
@@ -282,9 +283,15 @@ class PreparedCases(Generic[T]):
             else:
                 has_room = False
 
-    def _prepare_again(self, folder: Folder, case: Case) -> Arrays:
+    def _prepare_again(self, entry: _Entry[T], checked: Checked[Any]) -> Arrays:
+        folder, case = entry.folder, entry.case
         with one_torch_thread():  # sums depend on the number of threads
-            return self._prepare(folder.home_of(case), read_case(folder, case, self._channels))
+            scan = read_case(folder, case, self._channels)
+            is_scored = self._plan.model.is_built_in and entry.split != TRAINING
+            if is_scored and not has_same_voxels(folder, scan, checked):
+                # The trainer restarts the program, which reports the change to the gateway before a score leaves.
+                raise RuntimeError("a held-out case has changed, so the data must be read again")
+            return self._prepare(folder.home_of(case), scan)
 
     def _keys_of(self, folder: Folder, cases: Sequence[Case]) -> list[str]:
         """Return each case's cache key, which is a digest of everything that the prepared case depends on.

@@ -154,6 +154,14 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
         return Checked(case, values, RefusedError(problem.reason, problem.cause, problem.remedy))
 
 
+def has_same_voxels(folder: Folder, scan: Scan, checked: Checked[Any]) -> bool:
+    """Return whether a case that was read again has the images and the mask with which it was checked."""
+    if _digest(scan.image) != checked.image_digest:
+        return False
+    mask_digest = checked.label_digest if folder.has_masks else checked.mask_digest
+    return not mask_digest or _digest([scan.labels]) == mask_digest
+
+
 def image_digest_of(case: Case, channels: Sequence[str]) -> str | None:
     """Return the `image_digest` that checking a case gives, without reading its labels; None if it is unreadable."""
     try:

@@ -117,3 +117,15 @@ def test_a_script_may_load_twice_and_leaves_nothing_on_the_volume(data, volume, 
 def test_no_more_cases_are_cached_than_the_cache_rate_allows(data, volume, rate, count):
     assert len(load(data, cacheRate=rate)) == 4
     assert len(files(volume)) == count
+
+
+def test_an_uncached_case_is_not_scored_with_a_label_that_the_cohort_has_not_seen(data):
+    from fedward_imaging.segmentation.cases import load_cases
+
+    split = load_cases([data], a_plan(cacheRate=0), 2)
+    for path in data.glob("labels*/*"):
+        label = nibabel.load(path)
+        nibabel.save(nibabel.Nifti1Image(np.roll(np.asarray(label.dataobj), 1, axis=0), label.affine), path)
+    split.training[0]()
+    with pytest.raises(RuntimeError, match="has changed"):
+        split.validation[0]()
