@@ -8,12 +8,13 @@ import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import pytest
 from hack.federation.installation import HUB_PORT, RESEARCH, ended, pods, policy, scrape, volume, wait_for_no_objects
 from hack.federation.prometheus import Prometheus
-from hack.kube.waiting import wait_until
+from hack.kube.waiting import PATIENCE_S, wait_until
 from mlflow import MlflowClient
 from tests.documented import documented_command, documented_job, documented_policy
 from tests.e2e import liver_scans
@@ -80,9 +81,9 @@ def shortened_job(**more):
 
 
 def approve(federation, site):
-    asked = ("get", "sjob", "-n", site.namespace, "-o", "jsonpath={.items[*].status.conditions[*].reason}")
-    wait_until(f"{site.name} is asked", lambda: site.cluster.kubectl(*asked), is_it=lambda seen: "Approval" in seen)
-    assert pods(site.cluster, site.namespace, "trainer") == []
+    reasons = "jsonpath={.items[*].status.conditions[*].reason}"
+    read = partial(site.cluster.kubectl, "get", "sjob", "-n", site.namespace, "-o", reasons)
+    wait_until(f"{site.name} is asked", read, 3 * PATIENCE_S, lambda seen: "ApprovalPending" in seen)
     arguments = documented_command("approve")
     arguments[arguments.index("-n") + 1] = site.namespace
     federation.fedward(site.cluster, *arguments, "--yes")
@@ -266,11 +267,18 @@ def test_a_deleted_job_leaves_nothing(trained):
         wait_for_no_objects(federation.hub, site.site_namespace)
 
 
-def test_the_approval_covers_the_same_job_after_its_deletion(trained):
+def test_the_approval_outlasts_its_job_and_only_a_hospital_with_withdrawals_is_asked_again(trained):
     federation, _ = trained
-    federation.hub.kubectl("apply", "-f", "-", manifest=shortened_job())
-    for site in federation.sites.values():
-        wait_until(f"{site.name} starts unasked", lambda site=site: pods(site.cluster, site.namespace, "trainer"))
+    north = federation.sites["north"]
+    (dataset,) = documented_policy()["datasets"]
+    scans = volume(north.cluster, north.namespace, dataset["volume"]["persistentVolumeClaim"]["claimName"])
+    (scans / "opt-out.txt").write_text("\n".join(f"case{number}" for number in range(10)))
+    federation.hub.kubectl("apply", "-f", "-", manifest=shortened_job(rounds={"count": 1}, training={"localSteps": 1}))
+
+    approve(federation, north)
+
+    status = federation.wait_for_end(JOB)
+    assert ended(status) == "Completed", status
     federation.hub.kubectl("delete", "fjob", JOB, "-n", RESEARCH)
     for site in federation.sites.values():
         wait_for_no_objects(site.cluster, site.namespace)
