@@ -362,13 +362,18 @@ class Enrolment:
     ) -> list[Member]:
         """Give each new patient the split that their near-duplicates had in the earlier jobs."""
         groups: defaultdict[str, set[str]] = defaultdict(set)
-        declared = set()
+        listed = set()
+        held_out = set()
         for case in candidates:
             if case.drawn_with:
                 groups[case.drawn_with].add(self._pseudonym(case.patient))
-            if case.is_listed_for_test or case.is_held_out:
-                declared.add(self._pseudonym(case.patient))
+            if case.is_listed_for_test:
+                listed.add(self._pseudonym(case.patient))
+            if case.is_held_out:
+                held_out.add(self._pseudonym(case.patient))
         of_group = uses_of_near_duplicates(uses, groups.values())
+        tested = _patients_in(uses, "test")
+        resembling_test = set().union(*(group for group in groups.values() if group & tested))
 
         def part_of(member: Member) -> Part:
             use = of_group.get(member.patient)
@@ -377,12 +382,12 @@ class Enrolment:
             if member.patient in uses:
                 # The patient's own earlier split decides.
                 return member.part
-            if member.patient in declared:
+            if member.patient in resembling_test and member.patient not in listed:
+                # Training or validation would spoil the earlier test, which takes no new patient.
+                return "unused"
+            if member.patient in listed or member.patient in held_out:
                 # The hospital's split outranks a resemblance.
                 return member.part
-            if use == "test":
-                # Training would spoil the earlier test, which takes no new patient.
-                return "unused"
             return use
 
         return [replace(member, part=part_of(member)) for member in members]

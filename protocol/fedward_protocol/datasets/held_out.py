@@ -9,10 +9,11 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from fedward_protocol.datasets.cohort import Cohort, Member, Part, pseudonym
+from fedward_protocol.datasets.seen_patients import earlier_uses
 
 HELD_OUT_PARTS: tuple[Part, ...] = ("validation", "test")
 
@@ -63,9 +64,7 @@ def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: byt
     """
     held_out = [member for member in study if member.part in HELD_OUT_PARTS]
     parts = {(member.case, member.patient): member.part for member in held_out if not member.has_left}
-    images = {member.image for member in held_out if member.image}
-    patients = {member.patient for member in held_out}
-    patients |= {pseudonym(key, case.patient) for case in cases if pseudonym(key, case.image) in images}
+    patients = _held_out_patients(cases, study, key)
     groups = {case.drawn_with for case in cases if case.drawn_with and pseudonym(key, case.patient) in patients}
     trained = {member.patient for member in study if member.part == "training"}
 
@@ -87,6 +86,17 @@ def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: byt
         return "training"
 
     return [part_of(case) for case in cases]
+
+
+def _held_out_patients(cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes) -> set[str]:
+    """Return today's pseudonyms of the patients whom a study holds out, even if they have been renamed."""
+    present = [
+        Member(pseudonym(key, case.name), pseudonym(key, case.patient), case.part, pseudonym(key, case.image))
+        for case in cases
+    ]
+    # One held-out case keeps a patient from training, even if another of their cases has trained.
+    earlier = [member if member.part in HELD_OUT_PARTS else replace(member, part="unused") for member in study]
+    return set(earlier_uses(present, earlier))
 
 
 def held_out_digest(cohort: Cohort) -> str | None:

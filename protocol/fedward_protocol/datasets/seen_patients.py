@@ -12,6 +12,7 @@ from typing import TypeVar
 from fedward_protocol.datasets.cohort import USED_PARTS, Member, Part
 
 _Key = TypeVar("_Key", bound=Hashable)
+_OTHER_KIND = {"case": "patient", "patient": "case"}
 
 
 def inflates_score(use: str | None, scored_in: str) -> bool:
@@ -33,15 +34,23 @@ def strongest_use(uses: Iterable[str | None]) -> Part | None:
     return None
 
 
-def earlier_uses(members: Iterable[Member], earlier: Iterable[Member]) -> dict[str, Part]:
+def earlier_uses(members: Collection[Member], earlier: Collection[Member]) -> dict[str, Part]:
     """Return the strongest use that the `earlier` jobs made of each patient, by the patient's pseudonym.
 
     A patient is recognised by their name, or by the name or the scan of any of their cases.
     """
-    by_identifier: dict[str, Part] = {}
+    present = {identifier for member in members for identifier in _identifiers(member)}
+    recorded = {identifier for member in earlier for identifier in _identifiers(member)}
+    by_identifier: dict[tuple[str, str], Part] = {}
     for member in earlier:
-        for identifier in _identifiers(member):
-            add_use(by_identifier, identifier, member.part)
+        for kind, name in _identifiers(member):
+            add_use(by_identifier, (kind, name), member.part)
+            as_other_kind = (_OTHER_KIND.get(kind, kind), name)
+            if (kind, name) in present or as_other_kind in recorded:
+                # Where both are numbered, the case 7 is not the patient 7.
+                continue
+            # A training program may name a patient as an earlier job named their case, or the other way round.
+            add_use(by_identifier, as_other_kind, member.part)
     by_patient: dict[str, Part] = {}
     for member in members:
         for identifier in _identifiers(member):
@@ -65,6 +74,7 @@ def add_use(uses: dict[_Key, Part], key: _Key, use: str | None) -> None:
         uses[key] = strongest
 
 
-def _identifiers(member: Member) -> set[str]:
+def _identifiers(member: Member) -> set[tuple[str, str]]:
+    by_kind = {"case": member.case, "patient": member.patient, "scan": member.image}
     # An erased fingerprint is empty, and so are the names from another dataset.
-    return {member.case, member.patient, member.image} - {""}
+    return {(kind, name) for kind, name in by_kind.items() if name}

@@ -15,6 +15,7 @@ from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.cohort_search import CohortIndex
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, EarlierCases, Enrolment
+from fedward_protocol.datasets.held_out import parts_in_study
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Fold
 from fedward_protocol.reasons import RefusedError
@@ -210,6 +211,40 @@ def test_a_new_near_duplicate_follows_the_earlier_split_of_its_original(tmp_path
     cases = [Candidate(name, name, drawn, drawn_with="new") for name in ("new", "original")]
     enrolment = Enrolment(tmp_path, has_test=has_test, is_external=False)
     assert enrolment.predict(cases, EarlierCases(KEY, members))[0] == part
+
+
+def members_of(cases):
+    return tuple(Member(pseudonym(KEY, each.name), pseudonym(KEY, each.patient), each.part) for each in cases)
+
+
+@pytest.mark.parametrize(("other", "is_held_out"), [("test", True), ("training", False)])
+def test_a_new_near_duplicate_of_an_earlier_test_patient_is_never_seen(tmp_path, other, is_held_out):
+    old = [Candidate("ann", "ann", "test", drawn_with="ann"), Candidate("bob", "bob", other, drawn_with="ann")]
+    new = Candidate("new", "new", "validation", is_held_out=is_held_out, drawn_with="ann")
+    enrolment = Enrolment(tmp_path, has_test=True, is_external=False)
+    assert enrolment.predict([new, *old], EarlierCases(KEY, members_of(old)))[0] == "unused"
+
+
+@pytest.mark.parametrize("deleted", [0, 3])
+def test_a_case_is_not_taken_for_the_patient_with_its_number(tmp_path, deleted):
+    parts = ("training", "test", "validation", "training")
+    cases = [Candidate(str(number), str(number // 3), parts[number // 3]) for number in range(12)]
+    earlier = EarlierCases(KEY, members_of(cases))
+    cases = cases[deleted:]
+    enrolment = Enrolment(tmp_path, has_test=True, is_external=False)
+    assert enrolment.predict(cases, earlier) == [each.part for each in cases]
+    assert parts_in_study(cases, earlier.members, KEY, is_external=False) == [each.part for each in cases]
+
+
+def test_a_patient_who_is_now_named_after_their_earlier_case_keeps_their_split(tmp_path):
+    earlier = EarlierCases(KEY, members_of([Candidate("scan", "ann", "training")]))
+    enrolment = Enrolment(tmp_path, has_test=True, is_external=False)
+    assert enrolment.predict([Candidate("slices/1", "scan", "test")], earlier) == ["training"]
+
+
+def test_a_studys_test_case_does_not_train_after_its_patient_is_renamed():
+    study = members_of([Candidate("scan", "scan", "test")])
+    assert parts_in_study([Candidate("scan", "ann", "training")], study, KEY, is_external=False) == ["unused"]
 
 
 def test_a_former_external_site_can_join_the_training(data, cohort):
