@@ -68,7 +68,7 @@ def predict(model: TrainedModel, options: Options) -> bool:
     scans = writer.predict(predict_one, page, log, predictor.device.type, predictor.assumptions)
     are_synthetic = all(map(is_synthetic, options.inputs))
     facts = {"files": found.files, "channels": ", ".join(model.plan.data.modalities), "decision": ". ".join(rules)}
-    warnings = [*predictor.assumptions, *found.omissions]
+    warnings = [*(masks.warnings if masks else ()), *predictor.assumptions, *found.omissions]
     page.write(page_file, facts, warnings, predictor.gaps, is_synthetic=are_synthetic)
     writer.finish(exact_csv_text(_rows(scans, targets)))
     for assumption in predictor.assumptions:

@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels, Volume
+from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels, Notice, Volume
 from fedward_imaging.datasets.description import DESCRIPTION, find_description, read_description
 from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, pair_separate_masks
+from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.legend.resolve import with_legend
 from fedward_imaging.datasets.regions import BRATS_REGIONS
@@ -74,12 +74,22 @@ def find_separate_masks(
     folder = masks_without_scans(root, masks, files, predicted)
     by_path = {mask.files[0]: mask for mask in folder.cases}
     paired = []
-    for scan in pair_separate_masks(root, list(by_path), scans, series, are_predicted=bool(predicted)):
+    found = pair_separate_masks(root, list(by_path), scans, series, are_predicted=bool(predicted))
+    for scan in found:
         assert scan.label is not None
         mask = by_path[scan.label.path]
         assert mask.label is not None
         paired.append(replace(mask, images=scan.images, label=replace(mask.label, further=scan.label.further)))
-    return replace(folder, cases=tuple(paired))
+    notices = folder.notices
+    if loose := loose_pairs(root, [scan for scan in found if scan.name not in series]):
+        # Unlike the two folders of a dataset, these may have nothing in common but their numbering.
+        image, label = loose[0]
+        message = (
+            f"masks were paired with scans by a part of their names, such as {label.relative_to(root)} with "
+            f"{image.name}; check that these masks were drawn on these scans"
+        )
+        notices += (Notice(NoticeCode.LABELS_ASSUMED, len(loose), message, ""),)
+    return replace(folder, cases=tuple(paired), notices=notices)
 
 
 def masks_without_scans(root: Path, masks: Sequence[Case], files: list[Path], known: Labels) -> Folder:

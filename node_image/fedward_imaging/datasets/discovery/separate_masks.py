@@ -15,6 +15,7 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
 from fedward_imaging.datasets.discovery.case_list import mask_files, with_mask_files
+from fedward_imaging.datasets.discovery.conventions import is_named_scan
 from fedward_imaging.datasets.discovery.guessed_pairs import pair_known_masks
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file, without_label_word
@@ -57,6 +58,9 @@ def pair_separate_masks(
     taken = {mask for own in exact for mask in own}
     in_files = [scan for scan in scans if scan.name not in series and scan.images]
     discovered = {} if are_predicted else _as_in_a_dataset(root, masks, in_files)
+    if any(not taken.issuperset(own) for own in discovered.values()):
+        # The masks of a training set are often numbered like new scans.
+        taken |= _of_scans_beside(root, masks, scans)
     paired = []
     for scan, named in zip(scans, exact, strict=True):
         similar = {mask for file in scan.image_files for mask in discovered.get(file, ())}
@@ -67,6 +71,18 @@ def pair_separate_masks(
         else:
             paired += (with_mask_files(scan, [("", mask)]) for mask in named)
     return paired
+
+
+def _of_scans_beside(root: Path, masks: Sequence[Path], scans: Sequence[Case]) -> set[Path]:
+    """Return the masks that have the very name of another scan in a folder such as images/ beside their own."""
+    given = {stem_of(file.name) for scan in scans for file in scan.image_files}
+    names: set[str] = set()
+    with suppress(OSError):
+        for folder in root.parent.iterdir():
+            if folder != root and is_named_scan(root.parent, folder):
+                names.update(stem_of(file.name) for file in image_files(sorted(folder.glob("[!.]*"))))
+    others = names - given
+    return {mask for mask in masks if names_of_mask(mask.relative_to(root)) & others}
 
 
 def _by_exact_name(
@@ -111,6 +127,18 @@ def _as_in_a_dataset(root: Path, masks: Sequence[Path], scans: Sequence[Case]) -
         for file in scan.image_files:
             found[file].append(mask)
     return dict(found)
+
+
+def loose_pairs(root: Path, cases: Sequence[Case]) -> list[tuple[Path, Path]]:
+    """Return each scan's file and its mask below `root`, if only a part of their names agrees."""
+    pairs = []
+    for case in cases:
+        if case.label is None:
+            continue
+        scan = case.image_files[0]
+        if names_of_mask(case.label.path.relative_to(root)).isdisjoint((case.name, stem_of(scan.name))):
+            pairs.append((scan, case.label.path))
+    return pairs
 
 
 def names_of_mask(path: Path) -> set[str]:

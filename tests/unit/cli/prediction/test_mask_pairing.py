@@ -48,6 +48,21 @@ def test_each_scan_gets_its_own_mask_and_never_that_of_another(tmp_path, scan, m
         files_in_prediction(root, [undrawn])
 
 
+def test_new_scans_do_not_get_the_masks_of_training_scans_with_their_numbers(tmp_path):
+    root = write_pairs(tmp_path / "north", "images/train_{}.png", "masks/train_{}_mask.png")
+    new = write_pairs(tmp_path / "new", "test_{}.png", None)
+    with pytest.raises(InputError):
+        files_in_prediction(root, new.glob("*.png"))
+
+
+@pytest.mark.parametrize(("mask", "is_shown"), [("baseline_{}.png", True), ("followup_{}_mask.png", False)])
+def test_a_pair_is_shown_if_only_a_part_of_the_names_agrees(tmp_path, mask, is_shown):
+    root = write_pairs(tmp_path, "images/followup_{}.png", f"masks/{mask}")
+    scans = group_scans(sorted(root.glob("images/*")), ("image",))
+    warnings = LesionMasks(root / "masks", "foreground", scans, ()).warnings
+    assert (mask.format(0) in " ".join(warnings)) == is_shown
+
+
 def test_a_second_numbered_mask_is_joined_as_in_training(tmp_path):
     root = write_pairs(tmp_path, masks="masks/p{}_mask.png")
     write(root / "masks/p0_mask_1.png", scan_and_mask(9)[1])
