@@ -91,7 +91,7 @@ def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: byt
 def _held_out_patients(cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes) -> set[str]:
     """Return today's pseudonyms of the patients whom a study holds out, even if they have been renamed."""
     present = [
-        Member(pseudonym(key, case.name), pseudonym(key, case.patient), case.part, pseudonym(key, case.image))
+        Member(pseudonym(key, case.name), pseudonym(key, case.patient), case.part, image=pseudonym(key, case.image))
         for case in cases
     ]
     # One held-out case keeps a patient from training, even if another of their cases has trained.

@@ -138,7 +138,8 @@ def evaluation(root, out):
     deliver(model.out, model.read_plan(), _segmentation_weights(out.parent))
     run = Folder(out / "evaluation")
 
-    fedward("evaluate", model.out, f"east={root}", "--out", run.out)
+    output = fedward("evaluate", model.out, f"east={root}", "--out", run.out)
+    assert "none found" not in output  # the model has seen a near-duplicate
 
     rows = list(csv.DictReader((run.trainer("east") / "cases.csv").read_text("utf-8-sig").splitlines()))
     notes = [(row["scan_notes"], [row["case"]]) for row in rows]
