@@ -113,7 +113,7 @@ def summary_lines(splits: Iterable[SplitTables]) -> Iterator[str]:
 def write_scores(path: Path, scores: Sequence[ComparedScore]) -> None:
     """Write the scores as CSV, unrounded, with columns for each seed and for the secondary metric."""
     seeds = sorted({seed for score in scores for seed in score.seeds})
-    left_out = ("seeds", "rare_classes", "secondary", "folds", *_AFTER_SEEDS)
+    left_out = ("seeds", "rare_classes", "secondary", "folds", "is_held_out_set", *_AFTER_SEEDS)
     fields = [name for name in ComparedScore.model_fields if name not in left_out]
 
     def row(score: ComparedScore) -> list[object]:
