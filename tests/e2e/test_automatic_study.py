@@ -19,6 +19,7 @@ from mlflow import MlflowClient
 from tests.documented import documented_command, documented_job, documented_policy
 from tests.e2e import liver_scans
 from tests.monitoring.prometheus import queries
+from tests.tutorials import commands
 
 pytestmark = pytest.mark.e2e
 
@@ -256,6 +257,14 @@ def test_a_researcher_watches_the_job_and_downloads_its_report(trained, tmp_path
     assert "</html>" in (tmp_path / "report.html").read_text()
     reader = ("get", "pods", "-n", RESEARCH, "-l", "fedward.io/component=reader", "-o", "name")
     wait_until("its pod is gone", lambda: hub.kubectl(*reader), is_it=lambda it: it == "")
+
+
+def test_a_hospital_watches_the_job_too(trained):
+    federation, _ = trained
+    north = federation.sites["north"]
+    (command,) = commands("how-to/operate-a-site.md", "Follow a job")
+    arguments = command.replace("-n fedward", f"-n {north.namespace}").split()[1:]
+    assert "Completed" in federation.fedward(north.cluster, *arguments)
 
 
 def test_a_deleted_job_leaves_nothing(trained):
