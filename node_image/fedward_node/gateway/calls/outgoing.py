@@ -6,6 +6,7 @@ import asyncio
 import logging
 import time
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.audit_log.terms import terms_of
@@ -195,7 +196,8 @@ class Outgoing:
         elif evaluation.test and self._allowance.subgroups:
             single = received.summaries.cases
             allowance = replace(self._allowance, min_cases=min_count)
-            await asyncio.to_thread(self._subgroups.add, evaluation, single, allowance, self._plan, self._token)
+            keeps_groups = partial(self._cohorts.subgroups.are_kept, self._token)
+            await asyncio.to_thread(self._subgroups.add, evaluation, single, allowance, self._plan, keeps_groups)
         if evaluation.test:
             self._cohorts.hide_departures(received, evaluation, self._token, part)
         else:

@@ -6,7 +6,6 @@ The gateway computes them from the trainer's single cases. `noisy_scores` does s
 from __future__ import annotations
 
 import hashlib
-import json
 import logging
 from collections.abc import Callable, Container, Iterator, Sequence
 from pathlib import Path
@@ -14,13 +13,10 @@ from pathlib import Path
 import numpy as np
 
 from fedward_node.gateway.limits.disclosure import Allowance
-from fedward_node.gateway.scores.departures import Departures
 from fedward_node.gateway.scores.single_cases import Cases, Mask, Subgroup
-from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
-from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import summarise
@@ -45,11 +41,14 @@ class ExactSubgroups:
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "subgroups"
-        self._cohorts = CohortStore(state)
-        self._departures = Departures(state)
 
     def add(
-        self, leaving: pb.Evaluation, cases: pb.SingleCases, allowance: Allowance, plan: Plan, token: JobToken
+        self,
+        leaving: pb.Evaluation,
+        cases: pb.SingleCases,
+        allowance: Allowance,
+        plan: Plan,
+        keeps_groups_of_study: Callable[[Cases, Allowance], bool] | None = None,
     ) -> None:
         """Compute the scores by subgroup from the scores of single `cases`, and add them to `leaving`.
 
@@ -61,7 +60,7 @@ class ExactSubgroups:
         found = tuple(_sums(Cases(cases), Summaries.read(leaving.summaries), allowance, plan))
         if not found:
             return
-        if not self._keeps_groups_of_study(Cases(cases), allowance, token):
+        if keeps_groups_of_study and not keeps_groups_of_study(Cases(cases), allowance):
             _log.warning(
                 "dropped the subgroups of a test, because their patients may differ from those of the study's "
                 "approved job; to release them in later jobs, approve this job with --study"
@@ -76,28 +75,6 @@ class ExactSubgroups:
             leaving.summaries.MergeFrom(message)
         else:
             _log.warning("dropped the subgroups of a test, because they differ from those that have left")
-
-    def _keeps_groups_of_study(self, cases: Cases, allowance: Allowance, token: JobToken) -> bool:
-        """Record who is in each subgroup, and return whether the job's study, if it has one, had the same groups."""
-        groups = [(each.column, each.value, each.members.tolist()) for each in cases.subgroups(allowance.subgroups)]
-        # Once these fingerprints are erased, nobody can find the patients' groups by trying them all.
-        members = self._cohorts.cohort(token.job.uid).members
-        scans = sorted(each.image for each in members if each.part == "test" and not each.has_left)
-        digest = hashlib.sha256(json.dumps([groups, scans]).encode()).hexdigest()
-        own = self._record_of_groups(token.job.uid)
-        if not own.exists():
-            write_file(own, digest)  # a person may approve this job's study later
-        if token.study is None:
-            return True
-        approved = self._record_of_groups(token.study.job)
-        if not approved.exists():
-            if self._departures.has_scored(token.study.job, "test"):
-                return False  # release 0.9 did not record the groups
-            write_file(approved, digest)
-        return approved.read_text() == digest
-
-    def _record_of_groups(self, job: str) -> Path:
-        return self._folder / f"{hashlib.sha256(job.encode()).hexdigest()[:32]}.members"
 
 
 def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> Iterator[SubgroupSums]:

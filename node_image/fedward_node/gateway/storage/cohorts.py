@@ -18,6 +18,7 @@ from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_
 from fedward_node.gateway.storage.cohort_store import CohortStore as CohortStore
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_node.gateway.storage.study_cohorts import StudyCohorts
+from fedward_node.gateway.storage.study_subgroups import StudySubgroups
 from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.job_token import JobToken
@@ -34,6 +35,7 @@ class Cohorts:
         self._store = CohortStore(state)
         self._lost = LostCohorts(state)
         self._studies = StudyCohorts(state)
+        self.subgroups = StudySubgroups(state)
         self._models = state / "models"
         self._audit = audit
         self._writing = asyncio.Lock()
