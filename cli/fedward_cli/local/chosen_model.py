@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from importlib import import_module
 
-from fedward.models import arrays_of, check_first
+from fedward.models import arrays_of, check_first, tied_parameters
 from fedward.tensor_roles import roles_of
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import JobFile
@@ -15,6 +15,7 @@ from fedward_cli.jobs.traffic import FirstModel
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout, TensorSpec
+from fedward_protocol.tied_tensors import header_with_aliases
 
 
 def is_chosen(job: JobFile, plan: Plan) -> bool:
@@ -42,5 +43,6 @@ def describe_chosen_model(job: JobFile, plan: Plan) -> FirstModel:
     except RefusedError as refused:
         raise InputError(f"{job.path}: spec.model: {refused.detail}") from refused
     roles = roles_of(model)
-    layout = Layout.of(TensorSpec(name, "F32", values.shape) for name, values in arrays.items())
+    specs = [TensorSpec(name, "F32", values.shape) for name, values in arrays.items()]
+    layout = Layout.of(specs, header_with_aliases(tied_parameters(model)))
     return FirstModel(layout, frozenset(roles["frozen"]), frozenset(roles["tied"]))

@@ -110,7 +110,7 @@ def classification(root):
         data=DATA | {"targets": [{"name": "grade", "classes": ["a", "b"]}]},
         training={"patch": [14, 14, 4]},
     )
-    cases = load_pictures(SimpleNamespace(folders=[root], state=root.parent, site="north"), plan, 1)
+    cases = load_pictures(SimpleNamespace(folders=[root], state=root.parent, site="north", min_cases=0), plan, 1)
     return {split: {each.case.name for each in getattr(cases, split)} for split in EXPECTED}
 
 
