@@ -158,7 +158,7 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
         drawings={name: measure_drawing(scan, *places[name], blanks) for name in targets if name in places},
         edges=measure_edges(scan.image, mask_of(filled, targets) if scan.slices else foreground) if targets else None,
         equal_channels=equal_channels(scan.image),
-        has_position=scan.has_position,
+        has_position=scan.has_position and not _only_counts_voxels(scan.affine),
         has_gaps=scan.slices is not None and scan.slices.has_gaps,
     )
 
@@ -187,6 +187,11 @@ def _profiles(mask: NDArray[np.bool_]) -> list[NDArray[np.int64]]:
     """Return, for each of a mask's three axes, the number of the mask's voxels in each slice along that axis."""
     plane = mask.sum(axis=2)
     return [plane.sum(axis=1), plane.sum(axis=0), mask.sum(axis=(0, 1))]
+
+
+def _only_counts_voxels(affine: FloatArray) -> bool:
+    """Return whether positions are merely the voxels' indices, counted from 1 as in MATLAB."""
+    return np.array_equal(affine[:3, :3], np.eye(3)) and np.array_equal(affine[:3, 3], np.ones(3))
 
 
 def _nonzero_box(image: NDArray[np.float32]) -> NDArray[np.int64]:
