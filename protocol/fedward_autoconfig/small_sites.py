@@ -80,10 +80,10 @@ def chance_of_scores(site: SiteSize, group: int, data: Data, *, has_noise: bool)
         return 1.0  # The noise protects a rare class or label instead.
     if site.statistics is None or site.min_cases <= 1:
         return 1.0
-    if not data.targets:
+    if not data.has_classes:
         return max(chances_of_regions(site, group, data).values(), default=1.0)
     risk = 0.0
-    for target in data.targets:
+    for target in data.targets or ():
         for share in _class_shares(target, site.statistics, site.min_cases):
             # One small class withholds every mean, but an absent class does not.
             risk += _chance_of_fewer(site.min_cases, share, group, site.patients)

@@ -53,7 +53,7 @@ class Mismatch:
 
 def compare_with_model(root: Path, plan: Plan) -> list[Mismatch]:
     """Return all differences between the names of a dataset and those of a model, without reading the scans."""
-    wanted = plan.data.wanted_classes or {}
+    wanted = dict(plan.data.wanted_classes or ())
     # Without the model's classes, the cases keep their own.
     targets = dict.fromkeys(wanted, ())
     try:

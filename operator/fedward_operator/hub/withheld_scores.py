@@ -146,7 +146,7 @@ class Outlook:
         has_noise = self._plan.evaluation.noise is not None
         chance = chance_of_scores(site, size, data, has_noise=has_noise)
         if chance < _LIKELY:
-            return Answer("unlikely", "too few of a class" if data.targets else "too few with a label")
+            return Answer("unlikely", "too few of a class" if data.has_classes else "too few with a label")
         by_region = {} if has_noise else chances_of_regions(site, size, data)
         rare = tuple(region for region, each in by_region.items() if each < _LIKELY)
         is_certain = chance >= _CERTAIN and site.earlier is None
@@ -201,7 +201,7 @@ class Outlook:
             return f"the job ends without a {split} result"
         if len(plan.training.penalties or ()) > 1:
             return "the final model has the last of training.penalties, and may overfit"
-        if plan.data.targets:
+        if plan.data.has_classes:
             return "the final model is that of the last round, without a tuned threshold"
         return "the final model is that of the last round"
 

@@ -9,9 +9,6 @@ from collections.abc import Iterable
 
 from fedward_protocol.plan import Filter, GaussianNoise, Plan, SparseVector
 
-_CLASSIFIED_SAMPLE = 300
-_SEGMENTED_SAMPLE = {2: 100, 3: 12}
-"""The numbers of 2D images and of volumes."""
 _EARLIEST_COMPLETE = 6
 """The earliest target round for comparing all labels with the model. An earlier model has learnt too little."""
 _LATEST_SAMPLE = 20
@@ -46,9 +43,8 @@ def checks_labels(plan: Plan) -> bool:
 
 def early_sample(plan: Plan) -> int:
     """Return the number of a site's cases in the early label check, unless its `minCases` calls for more."""
-    if plan.data.targets:
-        return _CLASSIFIED_SAMPLE
-    return _SEGMENTED_SAMPLE[len(plan.training.patch)]
+    images, volumes = plan.model.network_row.early_label_check
+    return images if len(plan.training.patch) == 2 else volumes
 
 
 def sample_round(plan: Plan) -> int:

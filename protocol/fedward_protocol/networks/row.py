@@ -111,6 +111,7 @@ class BuiltInNetwork:
         gains_from_channels_last: Whether its kernels should have their channels last on a CPU. That layout does not
             allow the views that some networks take of their feature maps.
         other_batch_norms: The patterns of batch normalisation layers whose names do not begin with `bn`.
+        early_label_check: The numbers of 2D images and of volumes that a site's early label check can afford.
         fedbn_refusal: The cause and remedy if FedBN does not apply to layers named `bn`.
     """
 
@@ -139,6 +140,7 @@ class BuiltInNetwork:
     gains_from_channels_last: bool = False
     other_batch_norms: tuple[str, ...] = ()
     fedbn_refusal: str = ""
+    early_label_check: tuple[int, int] = (100, 12)
 
     @property
     def is_in_monai(self) -> bool:

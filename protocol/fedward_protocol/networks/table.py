@@ -110,6 +110,7 @@ _ROWS = (
     BuiltInNetwork(
         name="DINOv2",
         task=CLASSIFICATION,
+        early_label_check=(300, 300),
         module="fedward_imaging.classification.backbone",
         weights=DINOV2_SMALL,
         packages=("timm",),
@@ -121,6 +122,7 @@ _ROWS = (
     BuiltInNetwork(
         name="MobileNetV3",
         task=CLASSIFICATION,
+        early_label_check=(300, 300),
         module="fedward_imaging.classification.mobilenet_backbone",
         since=(0, 7),
         weights=MOBILENET_V3,

@@ -74,7 +74,9 @@ def _protects_more(path: str, plan: Plan, approved: Plan) -> bool:
         return _filters_protect_more(plan, approved)
     # With noise a site sends other statistics than without, and only a small ε limits what those reveal.
     if path == "training.differentialPrivacy" and (private := plan.training.differential_privacy):
-        if plan.data.targets and plan.evaluation.noise is None:
+        task = plan.model.built_in_task
+        may_have_classes = task is None or task.has_targets
+        if may_have_classes and plan.evaluation.noise is None:
             return False  # cases without a class then count too, so exact scores could be those of other patients
         return Loss(private.target_epsilon, private.delta).is_meaningful
     if path == "evaluation.noise" and (noise := plan.evaluation.noise):

@@ -154,7 +154,7 @@ FILTERS = "privacy.filters"
         (SECURE, {FILTERS: [CLIP]}, False),
         ({}, {f"{PRIVATE}.targetEpsilon": 3}, True),
         ({}, {f"{PRIVATE}.targetEpsilon": 100}, False),
-        ({"data.targets": [{"name": "grade"}]}, {f"{PRIVATE}.targetEpsilon": 3}, False),
+        ({"model.task": "classification"}, {f"{PRIVATE}.targetEpsilon": 3}, False),
         ({}, {"evaluation.noise.epsilon": 3}, True),
         ({}, {"evaluation.noise.epsilon": 50}, False),
         (NOISY, {f"{PRIVATE}.targetEpsilon": 1}, True),
