@@ -187,11 +187,13 @@ def test_prometheus_discovers_every_component_by_its_annotations(trained, promet
     assert prometheus.query('ALERTS{alertname=~"Fedward.*",alertstate="firing"}') == []
 
 
+OF_SINGLE_UPDATES = {"Update length", "Update direction", "Unusual updates"}
+"""Secure aggregation hides these from the hub."""
 NO_DATA = {
     "federation": {"Firing alerts"},
     # The job has no privacy filter, and no site a real GPU.
-    "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation"},
-    "site": {"Filter duration", "GPU utilisation", "GPU memory", "Loss scale"},
+    "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation", *OF_SINGLE_UPDATES},
+    "site": {"GPU utilisation", "GPU memory", "Loss scale"},
 }
 ONLY_WHILE_IT_TRAINS = {"Throughput", "Training loss", "Waiting for data"}
 
