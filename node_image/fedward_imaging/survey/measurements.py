@@ -189,7 +189,7 @@ def _profiles(mask: NDArray[np.bool_]) -> list[NDArray[np.int64]]:
     return [plane.sum(axis=1), plane.sum(axis=0), mask.sum(axis=(0, 1))]
 
 
-def _only_counts_voxels(affine: FloatArray) -> bool:
+def _only_counts_voxels(affine: NDArray[np.float64]) -> bool:
     """Return whether positions are merely the voxels' indices, counted from 1 as in MATLAB."""
     return np.array_equal(affine[:3, :3], np.eye(3)) and np.array_equal(affine[:3, 3], np.ones(3))
 
