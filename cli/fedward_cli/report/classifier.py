@@ -90,7 +90,7 @@ def _kappa(matrix: ClassMatrix) -> Iterator[str]:
     least, most = f"{kappa.least:.3f}", f"{kappa.most:.3f}"
     value = least if least == most else f"between {least} and {most}, as far as the released counts show"
     if kappa.estimate and kappa.estimate.low is not None:
-        value += f" (95 % interval {kappa.estimate.low:.3f} to {kappa.estimate.high:.3f})"
+        value += f" (95% CI {kappa.estimate.low:.3f} to {kappa.estimate.high:.3f})"
     without = f", without {listed(kappa.without)}," if kappa.without else ""
     yield f"Quadratic weighted kappa{without} is {value}. It takes the classes for ordered grades."
 
@@ -128,7 +128,7 @@ def calibration_table(board: list[SplitScores]) -> Table:
             scores = [split.get("", metric, label) for metric in (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE)]
             if any(scores):
                 rows.append([split.term, split.label_name(label), *map(_coefficient, scores)])
-    return Table(["split", "class", "intercept (95 % interval)", "slope (95 % interval)"], rows).without_empty_columns()
+    return Table(["split", "class", "intercept (95% CI)", "slope (95% CI)"], rows).without_empty_columns()
 
 
 def _coefficient(score: Score | None) -> str:

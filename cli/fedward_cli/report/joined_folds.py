@@ -53,7 +53,7 @@ class JoinedFolds:
             if len(board.labels) > 1:
                 rows += [(board.name(metric, label), board.get("", metric, label)) for label in board.labels]
         cells = [[name, wording.figure(score), wording.basis(score)] for name, score in rows if score]
-        return Table(["metric", "value (95 % interval)", "basis"], cells)
+        return Table(["metric", "value (95% CI)", "basis"], cells)
 
     def notes(self) -> Iterator[str]:
         """Yield what the joined scores leave out, and what they rest on."""

@@ -39,7 +39,7 @@ def footnote(split: SplitScores) -> str:
     Otherwise return an empty string.
     """
     if any(map(_may_be_chance, _gains_by_site(split).values())):
-        return "A difference may be chance if its 95 % interval includes 0, or if it has none."
+        return "A difference may be chance if its 95% CI includes 0, or if it has none."
     return ""
 
 

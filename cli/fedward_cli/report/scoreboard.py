@@ -149,7 +149,7 @@ class SplitScores:
         """Return a row for each metric."""
         rows = [[self.name(score.metric), figure(score), wording.basis(score)] for score in self.overall]
         has_intervals = any(score.low is not None for score in self.overall)
-        return Table(["metric", "value (95 % interval)" if has_intervals else "value", "basis"], rows)
+        return Table(["metric", "value (95% CI)" if has_intervals else "value", "basis"], rows)
 
     def by_site(self) -> Table:
         """Return a table with a row for each site, and a column for each of the most relevant metrics."""
@@ -300,7 +300,7 @@ class SplitScores:
         confidence interval excludes 0.
         """
         if gain.low is None or gain.high is None:
-            return "undecided: no interval"
+            return "undecided: no CI"
         if gain.low <= 0 <= gain.high:
             return "not clearly different"
         direction = self._result.direction_of(gain.metric.removesuffix(OF_SITES))

@@ -20,8 +20,10 @@ from fedward_protocol.scores.known_metrics import digits_of, known_metric, unit_
 from fedward_protocol.text import listed
 
 APPROXIMATELY = "≈"
-_OVERLAP_FOUND = "the model has seen some of these patients or nearly the same scans, so the scores may be too high"
-_OVERLAP_UNKNOWN = "it could not be fully checked whether the model has seen these patients before"
+_OVERLAP_FOUND = (
+    "the model has seen some of these patients or near-duplicates of their scans, so the scores may be too high"
+)
+_OVERLAP_UNKNOWN = "overlap with the model's training data could not be ruled out"
 
 
 def title(metric: str) -> str:
@@ -75,21 +77,21 @@ def decisions(result: Result) -> list[str]:
     targets = result.decision_rule.targets if result.decision_rule else ()
     for target in targets:
         if len(target.classes) != 2:
-            sentences.append(f"{target.name}: the most probable of {', '.join(target.classes)} is predicted.")
+            sentences.append(f"{target.name}: the model predicts the most probable of {', '.join(target.classes)}.")
             continue
         negative, positive = target.classes
-        rule = "0.5, because the validation gave no threshold"
+        rule = "0.5, the default, because no threshold could be chosen on the validation set"
         if target.threshold is not None and target.is_threshold_given:
-            rule = f"{show_threshold(target.threshold)}, the threshold that was fixed before this job"
+            rule = f"{show_threshold(target.threshold)}, a threshold that was fixed before this job"
         elif target.threshold is not None:
-            rule = f"{show_threshold(target.threshold)}, the threshold with the best sum of sensitivity and specificity"
-            rule += " on the validation cases"
+            rule = f"{show_threshold(target.threshold)}, the threshold that maximises Youden's index"
+            rule += " on the validation set"
         if target.is_finding and len(targets) > 1:
-            sentences.append(f"{target.name} is called present from a probability of {rule}.")
+            sentences.append(f"{target.name} is predicted as present if its probability is at least {rule}.")
             continue
         sentences.append(
-            f"{target.name}: {positive} is positive, {negative} negative. A case is called {positive} from a "
-            f"probability of {rule}."
+            f"{target.name}: the positive class is {positive}, and the negative class is {negative}. The model "
+            f"predicts {positive} if its probability is at least {rule}."
         )
     return sentences
 
@@ -100,7 +102,7 @@ def figure(score: Score | None, *, names_interval: bool = False) -> str:
         return UNKNOWN
     value = f"{APPROXIMATELY if score.error_bound else ''}{number(score.value, score)}"
     if score.low is not None and score.high is not None:
-        name = "95 % interval " if names_interval else ""
+        name = "95% CI " if names_interval else ""
         value += f" ({name}{number(score.low, score)} to {number(score.high, score)})"
     if not score.label:
         return value
@@ -119,14 +121,14 @@ def _without(score: Score) -> str:
 def too_rare(classes: Sequence[str], counted: str) -> str:
     """Return the sentence for a classifier's score that has no interval because of these classes."""
     names = f": {listed(classes)}" if classes else ""
-    return f"No interval, because fewer than {FEWEST_PATIENTS} {counted}s have a class, or lack it{names}."
+    return f"There is no CI, because a class has fewer than {FEWEST_PATIENTS} positive or negative {counted}s{names}."
 
 
 def no_spread(patients: int, counted: str) -> str:
     """Return the sentence for a mean over so many patients that has no interval."""
     if patients < FEWEST_PATIENTS:
-        return f"No interval, because there are fewer than {FEWEST_PATIENTS} {counted}s."
-    return f"No interval, because all {counted}s have the same value."
+        return f"There is no CI, because fewer than {FEWEST_PATIENTS} {counted}s were scored."
+    return f"There is no CI, because all {counted}s have the same score."
 
 
 def bound(error: float) -> str:
@@ -172,9 +174,9 @@ def basis(score: Score) -> str:
 
 def _formation(score: Score) -> str:
     if score.statistic == "within sites":
-        return f"pairs from the same site, {size(score)}{', with noise' if score.has_noise else ''}"
+        return f"cases compared within each site, {size(score)}{', with noise' if score.has_noise else ''}"
     if score.statistic == "mean of classes" and score.metric == WITHIN_SITES:
-        return f"pairs from the same site, mean of the classes{', with noise' if score.has_noise else ''}"
+        return f"cases compared within each site, mean of the classes{', with noise' if score.has_noise else ''}"
     if score.has_noise:
         averaged = ["mean of the classes"] if score.statistic == "mean of classes" else []
         counted = [size(score)] if score.patients else []
@@ -196,24 +198,27 @@ def meaning(split: Split, result: Result) -> str:
     if split == "external":
         return _meaning_of_external(result)
     if not result.rounds_planned:
-        return "the cases that each site evaluated; this job did not train"
+        return "each site's validation cases; this job did not train the model"
     if result.regions and result.network and result.network.is_validated_once:  # a classifier chooses its threshold
         return "held-out cases, which were scored after the last round"
     if has_sampled_curves(result):
-        return "all validation cases; a sample of them was used to choose the model, so their scores are optimistic"
+        return (
+            "all validation cases; a sample of them was used to select the best checkpoint, so their scores are "
+            "optimistic"
+        )
     if result.metric:
-        return "these cases were used to choose the model, so their scores are optimistic"
+        return "these cases were used to select the best checkpoint, so their scores are optimistic"
     return "held-out cases that were scored during training"
 
 
 def _meaning_of_test(result: Result) -> str:
-    whom = f"{result.counted}s of the training sites"
+    whom = f"{result.counted}s from the training sites"
     overlap = {site.test_overlap for site in result.sites if not site.is_external}
     if "found" in overlap:
         return f"{whom}; {_OVERLAP_FOUND}"
     if "unknown" in overlap:
-        return f"{whom}, which this job held out; {_OVERLAP_UNKNOWN}"
-    return f"{whom}, used neither to train nor to select the model"
+        return f"{whom}, held out in this job; {_OVERLAP_UNKNOWN}"
+    return f"{whom}, not used for training or model selection"
 
 
 def _meaning_of_external(result: Result) -> str:

@@ -103,7 +103,7 @@ def _draw_estimate(axes: Axes, row: int, value: float, low: float | None, high: 
 
 def _frame(axes: Axes, rows: int, title: str, has_intervals: bool, dotted: str = "") -> None:
     axes.set_title(textwrap.fill(title, 44), loc="left", fontsize=10, fontweight="bold")
-    key = "line: 95 % interval" if has_intervals else "no interval"
+    key = "line: 95% CI" if has_intervals else "no CI"
     axes.set_xlabel(f"{key}; {dotted}" if dotted else key, fontsize=9)
     axes.set_ylim(rows - 0.5, -0.5)
     axes.locator_params(axis="x", nbins=4)

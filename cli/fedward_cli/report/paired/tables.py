@@ -19,16 +19,16 @@ from fedward_protocol.scores.known_metrics import digits_of
 from fedward_protocol.text import listed
 
 INTERVALS = (
-    "A difference whose interval includes 0 may be chance. The intervals cover other patients of these sites, "
-    "but not other seeds."
+    "A difference whose 95% CI includes 0 may be due to chance. The CIs reflect the sampling of patients, but not "
+    "the variation between training seeds."
 )
 _NOT_PRIVATE = (
-    "The scores of {} are computed here from single patients without noise, "
-    "so differential privacy does not cover them."
+    "The scores of {} are computed locally from per-patient results without noise, so differential privacy does not "
+    "cover them."
 )
 _OPTIMISTIC = (
-    "Validation patients have selected the models, so the scores are optimistic. "
-    "Add --test-fraction in a new run to compare on test patients."
+    "The validation set was used to select the best checkpoints, so the scores are optimistic. Add --test-fraction "
+    "in a new run to compare on test patients."
 )
 _AFTER_SEEDS = ("value_low", "value_high")
 """These columns follow the seeds, so that those of version 0.7 keep their positions."""
@@ -84,18 +84,18 @@ def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
         yield LIMITS
     if (alarms := first.secondary) and alarms.metric == FALSE_ALARMS:
         yield (
-            f"{_title(first)} covers only drawn structures. False alarms are predicted structures that the label "
-            f"lacks, among {wording.plural(alarms.patients, counted)} with such a label. "
-            f"A run's own report counts them in its {_title(first)}."
+            f"{_title(first)} covers only structures that are in the ground truth. The false-positive rate is how "
+            f"often an absent structure was predicted, in the {wording.plural(alarms.patients, counted)} lacking one. "
+            f"Each run's own report includes these errors in its {_title(first)}."
         )
     if first.rare_classes:
         yield wording.too_rare(first.rare_classes, counted)
     shown = [each for score in scores for each in (score, score.secondary) if each and not each.rare_classes]
     if few := [each for each in shown if each.patients < FEWEST_PATIENTS]:
-        yield f"There is no interval for {_title(few[0])}, which has fewer than {FEWEST_PATIENTS} {counted}s."
+        yield f"There is no CI for {_title(few[0])}, which is based on fewer than {FEWEST_PATIENTS} {counted}s."
     if equal := [each for each in shown if each not in few and each.difference is not None and each.low is None]:
         metrics = " or ".join(dict.fromkeys(map(_title, equal)))
-        yield f"A difference in {metrics} has no interval if it is equal for all {counted}s."
+        yield f"A difference in {metrics} has no CI if it is the same for all {counted}s."
 
 
 def summary_lines(splits: Iterable[SplitTables]) -> Iterator[str]:
@@ -157,7 +157,7 @@ def _overall(scores: Sequence[ComparedScore]) -> Table:
         "training",
         _title(first),
         "each seed",
-        f"minus {reference} (95 % interval)",
+        f"minus {reference} (95% CI)",
         _title(first.secondary) if first.secondary else "",
         "steps",
         "CPU minutes",
@@ -191,12 +191,12 @@ def _number(value: float | None, score: ComparedScore, sign: str = "") -> str:
 
 
 def _secondary(score: ComparedScore) -> str:
-    # Beside a Dice, false alarms of 1.000 would look like a perfect score.
+    # Beside a Dice, a false-positive rate of 1.000 would look like a perfect score.
     return f"{100 * score.value:.3g} %" if score.metric == FALSE_ALARMS else _number(score.value, score)
 
 
 def _title(score: ComparedScore) -> str:
-    return "false alarms" if score.metric == FALSE_ALARMS else wording.title(score.metric)
+    return "false-positive rate" if score.metric == FALSE_ALARMS else wording.title(score.metric)
 
 
 def value_text(score: ComparedScore) -> str:
@@ -213,5 +213,5 @@ def difference_text(score: ComparedScore) -> str:
         return ""
     value = _number(score.difference, score, "+")
     if score.low is None:
-        return f"{value} (no interval)"
+        return f"{value} (no CI)"
     return f"{value} ({_number(score.low, score, '+')} to {_number(score.high, score, '+')})"

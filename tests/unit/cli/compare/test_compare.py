@@ -189,7 +189,7 @@ def test_the_baselines_of_a_private_run_say_that_its_guarantee_does_not_cover_th
     fedward("report", out)
 
     for name in ("report.html", "model-card.md"):
-        assert ("from single patients without noise" in (out / name).read_text("utf-8")) == bool(privacy)
+        assert ("from per-patient results without noise" in (out / name).read_text("utf-8")) == bool(privacy)
 
 
 def test_the_reference_stays_a_federated_training_when_baselines_are_added():

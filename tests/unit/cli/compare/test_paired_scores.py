@@ -138,7 +138,7 @@ def test_a_programs_false_alarms_get_a_column(tmp_path):
     (tables,) = tables_of(paired.scores, "patient")
     columns = dict(zip(tables.overall.header, zip(*tables.overall.rows, strict=True), strict=True))
     assert [cell[:5] for cell in columns["Dice"]] == ["0.800", "0.900"]
-    assert (columns["false alarms"], paired.warnings) == (("0 %", "50 %"), [])
+    assert (columns["false-positive rate"], paired.warnings) == (("0 %", "50 %"), [])
 
 
 def test_a_programs_own_count_of_false_alarms_is_not_shown_as_a_share(tmp_path):

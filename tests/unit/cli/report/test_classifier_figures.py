@@ -235,7 +235,7 @@ def test_a_threshold_of_the_job_makes_the_validation_exact_too(tmp_path):
 
 def test_a_threshold_close_to_one_is_not_written_as_one(tmp_path):
     study(tmp_path, targets=[DIAGNOSIS | {"threshold": 0.9996}])
-    assert all("from a probability of 0.9996," in text for text in texts(tmp_path))
+    assert all("probability is at least 0.9996," in text for text in texts(tmp_path))
 
 
 @pytest.mark.heavy

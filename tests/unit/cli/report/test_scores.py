@@ -143,7 +143,7 @@ def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):
         assert float(rows[split, "", "sensitivity"]["value"]) == pytest.approx(recall_score(labels, scores > 0.5))
         figure, basis = f"AUC {value:.3f} ({low:.3f} to {high:.3f})", f"pooled over {len(labels)} cases"
         assert all(f"{figure} {basis}" in text for text in shown[1:])
-        named = figure.replace("(", "(95 % interval ")
+        named = figure.replace("(", "(95% CI ")
         assert (f"{split.capitalize()} {named}, {basis}" in shown[0]) == (split != "validation")
     assert result.metrics == {"auc": tracked["validation_auc"]}
     assert {row["split"] for row in read_csv(tmp_path / "tables/roc.csv")} == set(splits)
