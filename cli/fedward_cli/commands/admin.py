@@ -29,30 +29,37 @@ class Role(StrEnum):
     SITE = "site"
 
 
-HubNamespace = Annotated[str, typer.Option("--namespace", "-n", help="Namespace of the hub's release.")]
+HubNamespace = Annotated[str, typer.Option("--namespace", "-n", help="Namespace of the hub's Helm release.")]
 SiteNamespace = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Namespace of the SiteJob; kubectl's default if left out.")
+    str | None,
+    typer.Option("--namespace", "-n", help="Namespace of the SiteJob. Default: kubectl's current namespace."),
 ]
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 
 
 def register(app: typer.Typer) -> None:
     """Add the commands to the program."""
     for each in (review, approve, decline, invite, doctor):
         app.command()(each)
-    revoke = typer.Typer(no_args_is_help=True, help="Exclude a site from the federation, at the hub.")
+    revoke = typer.Typer(no_args_is_help=True, help="Remove a site's access to the federation. Run this at the hub.")
     revoke.command("site")(revoke_site)
     app.add_typer(revoke, name="revoke")
 
 
 def review(
-    name: Annotated[str, typer.Argument(metavar="JOB | FILE", help="A job at this hospital, or a job's YAML file.")],
+    name: Annotated[
+        str, typer.Argument(metavar="JOB | FILE", help="Name of a job at this hospital, or a job file (YAML).")
+    ],
     namespace: SiteNamespace = None,
-    html: Annotated[Path | None, typer.Option(metavar="FILE", help="Also write a page to print and sign.")] = None,
-    code: Annotated[Path | None, typer.Option(metavar="DIR", help="Write the researcher's code here.")] = None,
-    study: Annotated[bool, typer.Option("--study", help="Say also what approving its whole study covers.")] = False,
+    html: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Also write an HTML page to print and sign.")
+    ] = None,
+    code: Annotated[Path | None, typer.Option(metavar="DIR", help="Save the researcher's code in this folder.")] = None,
+    study: Annotated[
+        bool, typer.Option("--study", help="Also show what an approval of the whole study would cover.")
+    ] = False,
 ) -> None:
-    """Say in plain language what a job would do at a hospital: who asks, which patients it uses, and what leaves."""
+    """Explain what a job would do at a hospital: who requests it, which patients it uses, and what it sends out."""
     from fedward_cli.study import pages, subject
     from fedward_cli.study.review import review
 
@@ -69,16 +76,24 @@ def review(
 
 
 def decline(
-    name: Annotated[str, typer.Argument(metavar="JOB", help="A job at this hospital.")],
+    name: Annotated[str, typer.Argument(metavar="JOB", help="Name of a job at this hospital.")],
     namespace: SiteNamespace = None,
-    reason: Annotated[str, typer.Option(help="Why. The researcher sees this, but not your name.")] = "",
+    reason: Annotated[
+        str, typer.Option(help="Why you decline. The researcher sees the reason, but not your name.")
+    ] = "",
     study: Annotated[
-        bool, typer.Option("--study", help="Also end its study's approval, by declining the job that was approved.")
+        bool,
+        typer.Option(
+            "--study",
+            help="Also withdraw the approval of the whole study. This declines the job through which the study was "
+            "approved.",
+        ),
     ] = False,
 ) -> None:
-    """Refuse a job at a hospital, or withdraw its approval, stop its trainer and delete that trainer's volume.
+    """Decline a job at a hospital, or withdraw its approval.
 
-    "fedward approve" admits the job again, but does not bring back the volume or its local layers.
+    This stops the job's trainer and deletes the trainer's storage volume. "fedward approve" admits the job again, but
+    does not restore the volume or the local layers that were stored on it.
     """
     from fedward_cli.cluster import approvals, studies
     from fedward_cli.cluster.trainer_states import after_decline
@@ -115,15 +130,22 @@ def decline(
 
 
 def approve(
-    name: Annotated[str | None, typer.Argument(metavar="JOB | site", help="Left out: list the jobs that wait.")] = None,
-    site: Annotated[str | None, typer.Argument(metavar="NAME", help="Name of the site, after the word site.")] = None,
+    name: Annotated[
+        str | None,
+        typer.Argument(metavar="JOB | site", help="The job to approve. Omit it to list the jobs awaiting approval."),
+    ] = None,
+    site: Annotated[
+        str | None, typer.Argument(metavar="NAME", help="Name of the site, in `approve site NAME`.")
+    ] = None,
     namespace: SiteNamespace = None,
     yes: Yes = False,
     output: Output = Format.TEXT,
     study: Annotated[
         bool,
         typer.Option(
-            "--study", help="Also approve all built-in jobs with its purpose, patients, split, sites and protection."
+            "--study",
+            help="Approve the whole study: all built-in jobs with the same purpose, patients, split, sites and "
+            "privacy protection.",
         ),
     ] = False,
 ) -> None:
@@ -166,23 +188,30 @@ def approve(
 
 def invite(
     site: Annotated[str, typer.Argument(help="Name of the site in the federation.")],
-    display_name: Annotated[str | None, typer.Option(help="Name of the hospital.")] = None,
+    display_name: Annotated[str | None, typer.Option(help="The hospital's full name.")] = None,
     approval: Annotated[
-        Approval | None, typer.Option(help="Whether a person at the hub has to approve the site; automatic by default.")
+        Approval | None,
+        typer.Option(
+            help="With manual, the site can join only after someone at the hub approves it. Default: automatic."
+        ),
     ] = None,
-    expires: Annotated[str, typer.Option(help="Lifetime of the invitation: 7d, 12h, 30m.")] = "168h",
+    expires: Annotated[str, typer.Option(help="How long the invitation is valid, such as 7d, 12h or 30m.")] = "168h",
     namespace: HubNamespace = "fedward",
     yes: Annotated[
-        bool, typer.Option("--yes", "-y", help="Also if that excludes a site until it is approved again.")
+        bool, typer.Option("--yes", "-y", help="Continue even if this locks the site out until it is approved again.")
     ] = False,
     readmit: Annotated[
-        bool, typer.Option("--readmit", help="End the site's key and token for good, and lift a revocation.")
+        bool,
+        typer.Option("--readmit", help="Permanently invalidate the site's old key and token, and lift any revocation."),
     ] = False,
     rights_only: Annotated[
-        bool, typer.Option("--rights-only", help="Only update the rights of a site that an earlier release invited.")
+        bool,
+        typer.Option(
+            "--rights-only", help="Only update the permissions of a site that was invited with an earlier release."
+        ),
     ] = False,
 ) -> None:
-    """Invite a hospital; prints the values file for its chart, which contains a one-time token."""
+    """Invite a hospital, and print the values file for its Helm chart. The file contains a one-time token."""
     from fedward_cli.cluster.sites import grant_rights, invite
     from fedward_cli.commands.terminal import print_secret
 
@@ -226,12 +255,15 @@ def doctor(
         str | None, typer.Option("--namespace", "-n", help="Check this namespace only, not the whole cluster.")
     ] = None,
     gpu: Annotated[
-        bool, typer.Option("--gpu", help="At a hospital: also test one GPU in a pod; print card, driver and precision.")
+        bool,
+        typer.Option(
+            "--gpu", help="At a hospital, also test one GPU in a pod, and print its model, driver and precision."
+        ),
     ] = False,
     role: Annotated[Role | None, typer.Argument(hidden=True)] = None,
     output: Output = Format.TEXT,
 ) -> None:
-    """Find out what is wrong with an installation and its jobs; exits with 1 if something is."""
+    """Diagnose problems with an installation and its jobs. Exits with 1 if it finds any."""
     from fedward_cli.cluster.doctor import examine, require_role
     from fedward_cli.deprecated.cluster_documents import of_diagnosis
 

@@ -11,13 +11,15 @@ import typer
 from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, InputError
 
-audit = typer.Typer(no_args_is_help=True, help="Check what left a hospital.")
+audit = typer.Typer(no_args_is_help=True, help="Inspect the audit log, which records what has left a hospital.")
 
 Namespace = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Namespace of the site; kubectl's default if left out.")
+    str | None, typer.Option("--namespace", "-n", help="Namespace of the site. Default: kubectl's current namespace.")
 ]
-Head = Annotated[str | None, typer.Option(help="Hash of the last entry that you know, to detect a cut end.")]
-Why = Annotated[str, typer.Option(help="Why you do this. The audit log records it with your name.")]
+Head = Annotated[
+    str | None, typer.Option(help="The last entry's hash from an earlier check, to detect a truncated log.")
+]
+Why = Annotated[str, typer.Option(help="The reason for this action. The audit log records it with your name.")]
 
 
 def register(app: typer.Typer) -> None:
@@ -56,13 +58,16 @@ def export(
     out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the log and its summary.")],
     namespace: Namespace = None,
     source: Annotated[
-        Path | None, typer.Option("--from", metavar="DIR", help="A site's audit folder, instead of its gateway.")
+        Path | None,
+        typer.Option(
+            "--from", metavar="DIR", help="Read the log from this audit folder instead of the site's gateway."
+        ),
     ] = None,
     head: Head = None,
 ) -> None:
-    """Copy a hospital's audit log, verify it, and summarise it by job and month as a page and as CSV.
+    """Export and verify a hospital's audit log, with a summary by job and month in HTML and CSV.
 
-    An earlier export in the same folder is replaced only if the log still contains all of it.
+    An earlier export in the same folder is replaced only if the log still contains all of its entries.
     """
     from fedward_cli.study.audit_export import export_log
     from fedward_cli.study.audit_summary import PAGE
@@ -78,7 +83,7 @@ def export(
 
 @audit.command()
 def status(namespace: Namespace = None) -> None:
-    """Show whether the audit log or a restore keeps the gateway from sending anything, and what to do about it."""
+    """Show whether the gateway is blocked by an audit log problem or a restored backup, and how to unblock it."""
     from fedward_cli.cluster import maintenance
 
     _show_problems(maintenance.status(namespace).problems)
@@ -90,9 +95,10 @@ def archive(
     reason: Why,
     namespace: Namespace = None,
 ) -> None:
-    """Move a hospital's audit log off its volume, also a damaged or full one, and begin a new chain.
+    """Move a hospital's audit log to a folder and start a new log. This also works if the log is damaged or full.
 
-    The new chain's first record names you, the reason and the archived log. Keep the folder: it is the only copy.
+    The first entry of the new log records your name, the reason and the archived log. Keep the folder, because it holds
+    the only copy.
     """
     from fedward_cli.cluster import maintenance
     from fedward_cli.study.audit_summary import describe_site_event, write_summary
@@ -114,17 +120,23 @@ def settle(
     ] = None,
     renamed: Annotated[
         list[str] | None,
-        typer.Option(metavar="OLD=NEW", help="Move what a dataset has spent to its new name. Repeatable."),
+        typer.Option(
+            metavar="OLD=NEW",
+            help="Carry the privacy budget that a renamed dataset has spent over to its new name. Repeatable.",
+        ),
     ] = None,
     retired: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME", help="A removed dataset whose patients are in no other one. Repeatable."),
+        typer.Option(
+            metavar="NAME",
+            help="Declare that this dataset was removed, and that no other dataset contains its patients. Repeatable.",
+        ),
     ] = None,
     accept_loss: Annotated[
-        bool, typer.Option("--accept-loss", help="Go on although a part of the log, or the cohort key, is lost.")
+        bool, typer.Option("--accept-loss", help="Continue even though part of the log, or the cohort key, is lost.")
     ] = False,
 ) -> None:
-    """Charge the privacy ledger with all that the audit log records, and let a restored site send again."""
+    """Update the spent privacy budget from the audit log, so that a site restored from a backup can send again."""
     from fedward_cli.cluster import maintenance
     from fedward_cli.study.audit_summary import describe_site_event
 
@@ -149,29 +161,36 @@ def _show_problems(problems: Sequence[str]) -> None:
 
 @audit.command()
 def patient(
-    name: Annotated[str, typer.Argument(help="The patient, or one of their cases or scans, as in an opt-out.")],
+    name: Annotated[
+        str, typer.Argument(help="The patient's ID, or the name of one of their cases or scans, as in an opt-out list.")
+    ],
     namespace: Namespace = None,
     source: Annotated[
         Path | None,
         typer.Option("--from", metavar="DIR", help="The --out folder of a local run or comparison."),
     ] = None,
-    erase: Annotated[bool, typer.Option("--erase", help="Erase the copies, and record that in the audit log.")] = False,
+    erase: Annotated[
+        bool,
+        typer.Option("--erase", help="Erase Fedward's copies of the patient's data, and record this in the audit log."),
+    ] = False,
     only: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME", help="The dataset, or a run's site, if several have that name. Repeatable."),
+        typer.Option(
+            metavar="NAME", help="The dataset, or the site of a local run, if the ID occurs in several. Repeatable."
+        ),
     ] = None,
     import_state: Annotated[
         Path | None,
         typer.Option(
             metavar="DIR",
-            help="The --state of DICOM imports, if not the default. Without --namespace or --from, "
-            "only this is searched.",
+            help="The --state folder of DICOM imports, if you changed it. Without --namespace or --from, only this "
+            "folder is searched.",
         ),
     ] = None,
 ) -> None:
-    """List the jobs and models that have used a patient, and the copies that Fedward holds of their data.
+    """List the jobs and models that used a patient's data, and the copies of that data that Fedward holds.
 
-    The exit code is 1 if the name is unknown, or if --erase may have left a copy.
+    Exits with 1 if the patient is not found, or if --erase may have missed a copy.
     """
     from fedward_cli.study import patients
 

@@ -16,7 +16,7 @@ from fedward_cli.errors import FAILED
 
 def register(app: typer.Typer) -> None:
     """Add the commands to the program."""
-    authority = typer.Typer(no_args_is_help=True, help="Show or replace the certificate authority, at the hub.")
+    authority = typer.Typer(no_args_is_help=True, help="Show or replace the hub's certificate authority (CA).")
     authority.command("show")(show_authority)
     authority.command()(rotate)
     authority.command()(replace)
@@ -24,7 +24,7 @@ def register(app: typer.Typer) -> None:
 
 
 def show_authority(namespace: HubNamespace = "fedward", output: Output = Format.TEXT) -> None:
-    """Show the trusted authorities, and the sites that do not have them yet."""
+    """Show the trusted CAs, and the sites that have not received them yet."""
     from fedward_cli.cluster.authority import Rotation
 
     show(Format.YAML if output is Format.TEXT else output, Rotation(namespace, datetime.now(UTC)).document())
@@ -32,11 +32,13 @@ def show_authority(namespace: HubNamespace = "fedward", output: Output = Format.
 
 def rotate(
     namespace: HubNamespace = "fedward",
-    anyway: Annotated[bool, typer.Option("--anyway", help="Do not wait for the last step to reach all sites.")] = False,
+    anyway: Annotated[
+        bool, typer.Option("--anyway", help="Continue even if the previous step has not reached all sites.")
+    ] = False,
     yes: Yes = False,
     output: Output = Format.TEXT,
 ) -> None:
-    """Take the next of three steps: trust a new authority, sign with it, remove the old one."""
+    """Run the next of the three steps of a CA rotation: trust a new CA, sign with it, and remove the old one."""
     from fedward_cli.cluster.authority import Rotation
 
     rotation = Rotation(namespace, datetime.now(UTC))
@@ -52,7 +54,7 @@ def rotate(
 
 
 def replace(namespace: HubNamespace = "fedward", yes: Yes = False) -> None:
-    """Replace an authority whose key has leaked, in one step. Running jobs pause for a few minutes."""
+    """Replace the CA in one step after its key has leaked. Running jobs pause for a few minutes."""
     from fedward_cli.cluster.authority import replace_authority
 
     confirm("Replace the authority at once? Running jobs pause for a few minutes.", yes, Format.TEXT)

@@ -34,7 +34,7 @@ def compare(
     source: Annotated[
         Path | None,
         typer.Argument(
-            help="A folder of sites as `data split` writes it, one dataset with --sites, a job file, or a training "
+            help="A folder of sites from `data split`, a single dataset (with --sites), a job file, or a training "
             "program."
         ),
     ] = None,
@@ -42,24 +42,35 @@ def compare(
     sites: Sites = None,
     simulated_sites: Annotated[
         int | None,
-        typer.Option("--sites", metavar="NUMBER", help="Divide one dataset into equal sites; see also `data split`."),
+        typer.Option(
+            "--sites",
+            metavar="NUMBER",
+            help="Split a single dataset into this many equal sites. See also `data split`.",
+        ),
     ] = None,
     added: Annotated[
         list[str] | None,
         typer.Option(
             "--variant",
             metavar="NAME:FIELD=VALUE",
-            help="Add a federated training with this setting. Repeat the name for more settings.",
+            help="Add a federated variant with this setting. Repeat the option with the same name to give it more "
+            "settings.",
         ),
     ] = None,
     file: Annotated[
         Path | None,
-        typer.Option("--variants", metavar="FILE", help="Variants in YAML, instead of federated, pooled and alone."),
+        typer.Option(
+            "--variants",
+            metavar="FILE",
+            help="A YAML file of variants to compare instead of federated, pooled and single-site training.",
+        ),
     ] = None,
     only: Annotated[
-        list[str] | None, typer.Option(metavar="NAME,NAME", help="Compare only these variants; * stands for any text.")
+        list[str] | None, typer.Option(metavar="NAME,NAME", help="Compare only these variants. Use * as a wildcard.")
     ] = None,
-    seeds: Annotated[int, typer.Option(metavar="NUMBER", help="Train each variant with so many seeds.")] = 1,
+    seeds: Annotated[
+        int, typer.Option(metavar="NUMBER", help="Number of random seeds to train each variant with.")
+    ] = 1,
     out: Annotated[Path | None, typer.Option(help="Folder for runs and results. Default: runs/comparison.")] = None,
     rounds: Rounds = None,
     overrides: Overrides = None,
@@ -72,16 +83,19 @@ def compare(
     lesion: Lesion = None,
     folds: Annotated[
         int | None,
-        typer.Option(metavar="NUMBER", help="Cross-validate with so many folds, to test every patient once."),
+        typer.Option(
+            metavar="NUMBER", help="Run cross-validation with this many folds, so that every patient is tested once."
+        ),
     ] = None,
 ) -> None:
-    """Compare federated training with pooled training, each site alone and your variants, on the same test patients.
+    """Compare federated, pooled and single-site training, and your own variants, on the same test patients.
 
     fedward compare --site north=data/north --site south=data/south
 
     fedward compare data/all --sites 4 --seeds 3 --variant secure:aggregation.secure=true
 
-    Ctrl-C stops it. The same command resumes it, and after you add a variant or a seed, trains only what is missing.
+    Press Ctrl-C to stop, and run the same command again to resume. If you add a variant or a seed, only the missing
+    models are trained.
     """
     from fedward_cli.local.compare import comparing
     from fedward_cli.local.compare.page import SCORES

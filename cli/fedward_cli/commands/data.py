@@ -16,16 +16,22 @@ data = typer.Typer(
     no_args_is_help=True, help="Import DICOM or annotations, check datasets, and split one into simulated hospitals."
 )
 
-Layout = Annotated[str, typer.Option("--format", help="Layout of the folder, as in data.format.")]
+Layout = Annotated[str, typer.Option("--format", help="Folder layout. Takes the same values as a job's data.format.")]
 PatientPattern = Annotated[
     str | None,
-    typer.Option(metavar="REGEX", help="Its first group is the patient in a case's name, as in data.patientPattern."),
+    typer.Option(
+        metavar="REGEX",
+        help="A regular expression whose first group extracts the patient ID from a case name, like a job's "
+        "data.patientPattern.",
+    ),
 ]
 Targets = Annotated[
     list[str] | None,
-    typer.Option("--target", metavar="COLUMN", help="Read classes from this column of the table. Can be repeated."),
+    typer.Option(
+        "--target", metavar="COLUMN", help="Read class labels from this column of the label table. Repeatable."
+    ),
 ]
-Threads = Annotated[int, typer.Option(min=1, max=64, help="Number of cases in memory at a time.")]
+Threads = Annotated[int, typer.Option(min=1, max=64, help="Number of cases to load at a time.")]
 
 
 def register(app: typer.Typer) -> None:
@@ -35,47 +41,57 @@ def register(app: typer.Typer) -> None:
 
 @data.command("import")
 def import_dicom(
-    source: Annotated[str, typer.Argument(help="A folder, a zip archive or a DICOMweb address. It is only read.")],
-    out: Annotated[Path | None, typer.Argument(help="The dataset: a new folder, or an earlier import's.")] = None,
+    source: Annotated[str, typer.Argument(help="A folder, a zip archive or a DICOMweb URL. It is never modified.")],
+    out: Annotated[
+        Path | None, typer.Argument(help="Output folder for the dataset: a new one, or one from an earlier import.")
+    ] = None,
     rules: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Which series are channels, and which structures are labels.")
+        Path | None,
+        typer.Option(metavar="FILE", help="A rules file that maps series to channels and structures to labels."),
     ] = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only list series and structures, as a draft of the rules.")
+        bool, typer.Option("--dry-run", help="Import nothing. List the series and structures as a draft rules file.")
     ] = False,
     state: Annotated[
         Path | None,
         typer.Option(
-            metavar="DIR", help="For the pseudonyms' key and mapping. Default: ~/.local/state/fedward/import."
+            metavar="DIR",
+            help="Folder for the pseudonymisation key and ID mapping. Default: ~/.local/state/fedward/import.",
         ),
     ] = None,
     workers: Annotated[
-        int | None, typer.Option(min=1, help="Number of cases in memory at a time. Default: one for each core.")
+        int | None, typer.Option(min=1, help="Number of cases to load at a time. Default: one per CPU core.")
     ] = None,
     studies: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="For a PACS: one Study Instance UID on each line.")
+        Path | None, typer.Option(metavar="FILE", help="For a PACS: a file with one Study Instance UID per line.")
     ] = None,
-    token_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its bearer token.")] = None,
+    token_file: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="For a PACS: a file with its bearer token.")
+    ] = None,
     ca_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its CA certificate.")] = None,
-    retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: retries of each request.")] = 5,
+    retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: how often to retry a failed request.")] = 5,
     labels: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="A table of classes by patient ID or accession number.")
+        Path | None, typer.Option(metavar="FILE", help="A table of class labels by patient ID or accession number.")
     ] = None,
     targets: Annotated[
         list[str] | None,
-        typer.Option("--target", metavar="COLUMN", help="Import this column of that table. Can be repeated."),
+        typer.Option("--target", metavar="COLUMN", help="Import this column of the label table. Repeatable."),
     ] = None,
     line_width: Annotated[
-        int | None, typer.Option(min=1, max=1000, metavar="PIXELS", help="For annotations: draw lines this wide.")
+        int | None,
+        typer.Option(min=1, max=1000, metavar="PIXELS", help="For annotations: the width that lines get in the masks."),
     ] = None,
     allow_http_password: Annotated[
-        bool, typer.Option("--allow-http-password", help="For a PACS: send the password of ~/.netrc unencrypted.")
+        bool,
+        typer.Option("--allow-http-password", help="For a PACS: allow sending the password from ~/.netrc unencrypted."),
     ] = False,
 ) -> None:
-    """Turn DICOM or an annotation tool's export into a dataset. Exits with 1 if something is not imported.
+    """Convert DICOM, or the export of an annotation tool, into a dataset.
 
-    DICOM needs contours or a table of classes; run it again to resume, or to add new studies. Annotations are those of
-    COCO, LabelMe, CVAT or QuPath. Faces and burnt-in text are not removed.
+    DICOM scans need contours or a table of class labels. Run the command again to resume a DICOM import or to add new
+    studies. Annotations can be in COCO, LabelMe, CVAT or QuPath format.
+
+    Faces and burnt-in text are not removed. Exits with 1 if anything could not be imported.
     """
     from fedward_imaging.importing.workers import warm_up
 
@@ -97,15 +113,20 @@ def import_dicom(
 
 @data.command()
 def check(
-    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="Datasets; several are also compared.")],
+    folders: Annotated[
+        list[Path],
+        typer.Argument(metavar="DIR...", help="Dataset folders. If you give several, they are also compared."),
+    ],
     as_json: Annotated[bool, typer.Option("--json", help="Print everything as JSON.")] = False,
     html: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Write a page of slices with label outlines. It contains patient data."),
+        typer.Option(
+            metavar="FILE", help="Write an HTML page of slices with their mask contours. It contains patient data."
+        ),
     ] = None,
-    html_cases: Annotated[int, typer.Option(min=1, help="Cases of each dataset on that page.")] = 12,
+    html_cases: Annotated[int, typer.Option(min=1, help="Number of cases per dataset on the HTML page.")] = 12,
     strict: Annotated[
-        bool, typer.Option("--strict", help="Exit with 1 on any warning, note or difference too.")
+        bool, typer.Option("--strict", help="Also exit with 1 on any warning, note or difference between datasets.")
     ] = False,
     layout: Layout = "auto",
     patient_pattern: PatientPattern = None,
@@ -113,7 +134,7 @@ def check(
     targets: Targets = None,
     lesion: Lesion = None,
 ) -> None:
-    """Show what a dataset holds, what is wrong with it, and what to do. Exits with 1 if a case cannot be used."""
+    """Summarise a dataset, and list its problems and how to fix them. Exits with 1 if any case is unusable."""
     from fedward_cli.data.check import check_folders
     from fedward_cli.data.options import data_section, wanted_targets
     from fedward_cli.data.page import write_page
@@ -138,16 +159,19 @@ def check(
 
 @data.command()
 def split(
-    source: Annotated[Path, typer.Argument(help="The dataset. It is only read.")],
-    out: Annotated[Path, typer.Argument(help="A new or empty folder; it gets one folder for each site.")],
+    source: Annotated[Path, typer.Argument(help="The dataset to split. It is never modified.")],
+    out: Annotated[Path, typer.Argument(help="A new or empty output folder. Each site gets a subfolder.")],
     sites: Annotated[
-        int | None, typer.Option(min=1, help="Number of sites: north, south, east, west, site-5, ... Default: 4.")
+        int | None,
+        typer.Option(min=1, help="Number of sites, named north, south, east, west, site-5 and so on. Default: 4."),
     ] = None,
     shares: Annotated[
-        str | None, typer.Option(metavar="8,4,2,1", help="Relative numbers of patients. Default: equal.")
+        str | None, typer.Option(metavar="8,4,2,1", help="Relative number of patients at each site. Default: equal.")
     ] = None,
-    test: Annotated[float, typer.Option(metavar="SHARE", help="Share of all patients to hold out in OUT/test.")] = 0.0,
-    seed: Annotated[int, typer.Option(help="Another seed gives another split.")] = 0,
+    test: Annotated[
+        float, typer.Option(metavar="SHARE", help="Fraction of all patients to hold out as a test set in OUT/test.")
+    ] = 0.0,
+    seed: Annotated[int, typer.Option(help="Random seed for the split.")] = 0,
     layout: Layout = "auto",
     patient_pattern: PatientPattern = None,
     threads: Threads = 2,
@@ -156,18 +180,20 @@ def split(
         str | None,
         typer.Option(
             metavar="COLUMN",
-            help="Make a site for each value of this column, such as the centre. With --skew, the column to skew.",
+            help="Create one site per value of this column, such as the centre. With --skew, the column whose "
+            "classes are distributed unevenly.",
         ),
     ] = None,
     skew: Annotated[
         float | None,
         typer.Option(
             metavar="ALPHA",
-            help="Divide each class among the sites by a Dirichlet distribution (non-IID): 0.1 is strong, 100 slight.",
+            help="Make the sites non-IID by distributing each class with this Dirichlet alpha. 0.1 gives a strong "
+            "skew, and 100 a slight one.",
         ),
     ] = None,
 ) -> None:
-    """Copy a dataset into simulated hospitals, with all cases of a patient at one site."""
+    """Split a copy of a dataset into simulated hospitals, keeping each patient's cases together."""
     from fedward_cli.data.split import split_dataset
     from fedward_cli.data.text import split_text
 

@@ -18,12 +18,12 @@ def register(app: typer.Typer) -> None:
 def dump(
     namespace: HubNamespace = "fedward",
     volumes: Annotated[
-        bool, typer.Option(help="Include claims and PersistentVolumes; leave them out to restore from snapshots.")
+        bool, typer.Option(help="Include PersistentVolumes and their claims. Omit them if you restore from snapshots.")
     ] = True,
 ) -> None:
-    """Print the objects from which the hub can be restored, including the key of its CA.
+    """Print the Kubernetes objects needed to restore the hub, including the private key of its CA.
 
-    Journals and models are not included: they are on the jobs' volumes.
+    The jobs' journals and models are not included, because they are stored on the jobs' volumes.
     """
     from fedward_cli.cluster.dump import dump_hub
 

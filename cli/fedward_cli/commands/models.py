@@ -12,11 +12,13 @@ from fedward_cli.commands.terminal import warn
 from fedward_cli.errors import FAILED, InputError, printable
 
 SiteNamespace = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Namespace of the site; kubectl's default if left out.")
+    str | None, typer.Option("--namespace", "-n", help="Namespace of the site. Default: kubectl's current namespace.")
 ]
 From = Annotated[
     Path | None,
-    typer.Option("--from", metavar="DIR", help="Read a gateway's state folder, such as a backup, and no cluster."),
+    typer.Option(
+        "--from", metavar="DIR", help="Read from a gateway's state folder, such as a backup, instead of the cluster."
+    ),
 ]
 
 
@@ -35,9 +37,9 @@ def models(
     context: typer.Context,
     namespace: SiteNamespace = None,
     folder: From = None,
-    as_json: Annotated[bool, typer.Option("--json", help="Print the receipts as JSON.")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="Print each model's receipt as JSON.")] = False,
 ) -> None:
-    """List the models that a hospital has received, the newest first."""
+    """List the models that a hospital has received, newest first."""
     if context.invoked_subcommand is not None:
         if namespace or folder or as_json:
             raise InputError(f"write the options after `models {context.invoked_subcommand}`")
@@ -63,12 +65,14 @@ def get(
     folder: From = None,
     weights: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="The researcher's model.safetensors, if the site has not received it."),
+        typer.Option(
+            metavar="FILE", help="Use the researcher's model.safetensors, if the site did not receive the model."
+        ),
     ] = None,
 ) -> None:
-    """Copy a received model, with the hospital's own scores, into a folder for `fedward predict`.
+    """Copy a received model and the hospital's own scores into a folder for `fedward predict`.
 
-    Exits with 1 if the hospital's local layers are missing; the other files are still written.
+    Exits with 1 if the hospital's local layers are missing. The other files are still written.
     """
     from fedward_cli.folders.site_copy import is_stripped_copy, read_plan, write_folder
     from fedward_cli.models.listing import choose_model
@@ -93,10 +97,10 @@ def get(
 
 def resend(
     name: Annotated[str, typer.Argument(metavar="JOB", help="Name of a FederatedJob that has completed.")],
-    site: Annotated[str, typer.Option(metavar="NAME", help="The site that has missed the model.")],
+    site: Annotated[str, typer.Option(metavar="NAME", help="The site that did not receive the model.")],
     namespace: Namespace = None,
 ) -> None:
-    """At the hub: print a job that delivers a model to a site that was offline at the end.
+    """At the hub, print a job that sends the final model to a site that was offline when training ended.
 
     fedward models resend liver --site north -n research | kubectl apply -f -
     """
@@ -109,14 +113,17 @@ def resend(
 
 def strip(
     model: Annotated[
-        Path, typer.Argument(metavar="MODEL", help="A run, a bundle, a site's copy, or a .safetensors file.")
+        Path,
+        typer.Argument(
+            metavar="MODEL", help="A run folder, a bundle, a folder from `models get`, or a .safetensors file."
+        ),
     ],
-    out: Annotated[Path, typer.Option(metavar="COPY", help="A new folder, or a new file if MODEL is one.")],
+    out: Annotated[Path, typer.Option(metavar="COPY", help="A new folder, or a new file if MODEL is a file.")],
 ) -> None:
-    """Copy a model without the statistics that show whose scans trained it.
+    """Copy a model without the stored statistics that reveal whose scans it was trained on.
 
-    These are the covariance in models of version 0.5, and a linear head's gradients and exact
-    means. The copy predicts the same. Of a run, only the bundle is copied.
+    This removes the covariance from models of version 0.5, and the gradients and exact means from a linear head.
+    Predictions do not change. If MODEL is a run folder, only its bundle is copied.
     """
     from fedward_cli.models.stripped_copy import write_stripped_copy
 

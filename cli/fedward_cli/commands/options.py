@@ -19,22 +19,26 @@ class EffortLevel(StrEnum):
 Source = Annotated[
     Path | None,
     typer.Argument(
-        help="A job file (YAML), a training program (.py), your own MONAI bundle, or a folder of sites such as "
-        "`data split` writes. Without one of the first three, a built-in task is configured from the sites' data."
+        help="A job file (YAML), a training program (.py), your own MONAI bundle, or a folder of sites from `data "
+        "split`. If you give only data, Fedward configures a built-in model automatically."
     ),
 ]
-Arguments = Annotated[list[str] | None, typer.Argument(help="Arguments of the training program, after --.")]
+Arguments = Annotated[list[str] | None, typer.Argument(help="Arguments to pass to the training program, after --.")]
 Sites = Annotated[
     list[str] | None,
     typer.Option(
         "--site",
         metavar="NAME=DIR",
-        help="A site and its data, or without NAME= a folder of sites; replaces the sites in the job file.",
+        help="A site's name and data folder. Omit NAME= to give a folder of sites. Replaces the sites in the job file.",
     ),
 ]
 ExternalSites = Annotated[
     list[str] | None,
-    typer.Option("--external-site", metavar="NAME=DIR", help="A site that only scores the delivered model."),
+    typer.Option(
+        "--external-site",
+        metavar="NAME=DIR",
+        help="An external test site, which evaluates the final model but does not train.",
+    ),
 ]
 Lesion = Annotated[
     str | None,
@@ -45,39 +49,48 @@ Targets = Annotated[
     typer.Option(
         "--target",
         metavar="COLUMN",
-        help="Classify by this column of each site's labels.csv, instead of segmenting. COLUMN=CLASS,CLASS also lists "
-        "the classes; of two, the second is positive.",
+        help="Train a classifier on this column of each site's labels.csv, instead of a segmentation model. Use "
+        "COLUMN=CLASS,CLASS to list the classes. With two classes, the second is the positive one.",
     ),
 ]
 TestFraction = Annotated[
-    float | None, typer.Option(help="Share of each site's patients on which only the delivered model is scored.")
+    float | None, typer.Option(help="Fraction of each site's patients to hold out as a test set for the final model.")
 ]
 TrainAlone = Annotated[
-    bool, typer.Option("--train-alone", help="Each site also trains alone, and compares both on its test patients.")
+    bool,
+    typer.Option(
+        "--train-alone",
+        help="Also train a baseline on each site's own data, and compare it with the federated model on that site's "
+        "test set.",
+    ),
 ]
-Rounds = Annotated[int | None, typer.Option(help="Number of rounds. Fewer make the training shorter.")]
+Rounds = Annotated[int | None, typer.Option(help="Number of federated rounds. Fewer rounds mean less training.")]
 Overrides = Annotated[
     list[str] | None,
     typer.Option(
         "--set",
         metavar="FIELD=VALUE",
-        help="Change a field listed in docs/reference/resources.md: --set training.localSteps=20",
+        help="Set a job field, as in --set training.localSteps=20. See docs/reference/resources.md for all fields.",
     ),
 ]
 Include = Annotated[
     list[str] | None,
-    typer.Option(metavar="PATTERN", help="Text files in the program's folder that travel with it: 'configs/*.yaml'"),
+    typer.Option(
+        metavar="PATTERN",
+        help="Text files in the program's folder to send to the sites with it, such as 'configs/*.yaml'.",
+    ),
 ]
 Root = Annotated[
     Path | None,
-    typer.Option(metavar="DIR", help="Top folder of the program's project, from which imports and --include start."),
+    typer.Option(metavar="DIR", help="Root folder of the program's project. Imports and --include are relative to it."),
 ]
 Namespace = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Namespace of the FederatedJob; kubectl's default if left out.")
+    str | None,
+    typer.Option("--namespace", "-n", help="Namespace of the FederatedJob. Default: kubectl's current namespace."),
 ]
 Effort = Annotated[
     EffortLevel | None,
-    typer.Option(help="Size and length of automatic training. Default: full with a GPU, quick without."),
+    typer.Option(help="Compute budget of an automatically configured job. Default: full with a GPU, quick without."),
 ]
 Job = Annotated[str, typer.Argument(metavar="JOB", help="Name of a FederatedJob, or the --out folder of a local run.")]
 

@@ -21,19 +21,25 @@ def register(app: typer.Typer) -> None:
 
 
 def phantom(
-    out: Annotated[Path, typer.Argument(help="Folder to write to, with one folder for each site.")],
-    sites: Annotated[int, typer.Option(min=1, max=4, help="Number of sites: north, south, east, west.")] = 4,
-    size: Annotated[str, typer.Option(help="Voxels of the volumes: 32, or 240x240x155.")] = _SIZE,
-    seed: Annotated[int, typer.Option(min=0, max=2**31 - 1, help="Another seed gives other patients.")] = 0,
-    layout: Annotated[str, typer.Option("--format", help="brats2023, or brats2021 with its label 4.")] = _LAYOUT,
-    table: Annotated[bool, typer.Option("--table", help="13 sites with 285 patients, in place of --sites.")] = False,
+    out: Annotated[Path, typer.Argument(help="Output folder. Each site gets a subfolder.")],
+    sites: Annotated[int, typer.Option(min=1, max=4, help="Number of sites, named north, south, east and west.")] = 4,
+    size: Annotated[str, typer.Option(help="Volume size in voxels, such as 32 or 240x240x155.")] = _SIZE,
+    seed: Annotated[int, typer.Option(min=0, max=2**31 - 1, help="Random seed for the synthetic patients.")] = 0,
+    layout: Annotated[
+        str, typer.Option("--format", help="brats2023, or brats2021, in which enhancing tumour has label 4.")
+    ] = _LAYOUT,
+    table: Annotated[
+        bool, typer.Option("--table", help="Generate 13 sites with 285 patients in total, instead of using --sites.")
+    ] = False,
     realistic: Annotated[
-        bool, typer.Option("--realistic", help="The demo's scans: whole heads in thick slices, with test patients.")
+        bool,
+        typer.Option("--realistic", help="Generate the demo's scans: whole heads in thick slices, with a test set."),
     ] = False,
 ) -> None:
-    """Generate synthetic brain MRI with tumours, for several hospitals.
+    """Generate synthetic brain MRI with tumours for several simulated hospitals.
 
-    The anatomy is the MNI152 atlas, and each site has its own scanner. By default, the scans are tiny BraTS cases.
+    The anatomy comes from the MNI152 atlas, and each site simulates a different scanner. By default, the scans are tiny
+    volumes in the BraTS layout.
     """
     require("phantom", "fedward phantom")
     from fedward_cli.data.phantom import SITES, TABLE_SITES, parse_size, write_sites

@@ -18,45 +18,58 @@ def register(app: typer.Typer) -> None:
 
 def predict(
     model: Annotated[
-        Path, typer.Argument(metavar="MODEL", help="The --out folder of `run`, `report` or `models get`, or a bundle.")
+        Path,
+        typer.Argument(
+            metavar="MODEL", help="The trained model: a bundle, or the --out folder of `run`, `report` or `models get`."
+        ),
     ],
     inputs: Annotated[
         list[Path], typer.Argument(metavar="INPUT...", help="Scans, folders of scans, or DICOM exports.")
     ],
     out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the results.")],
     labels_from: Annotated[
-        Path | None, typer.Option(metavar="DATASET", help="Use the label values of this dataset.")
+        Path | None, typer.Option(metavar="DATASET", help="Number the labels in the output as this dataset does.")
     ] = None,
     label: Annotated[
         list[str] | None,
         typer.Option(
             metavar="REGION=VALUE",
-            help="Write only the regions given so; a later one covers an earlier. "
-            "With --masks, the lesion's value in them.",
+            help="Write only these regions, with these label values. Where they overlap, the later one wins. With "
+            "--masks, the lesion's label value in those masks.",
         ),
     ] = None,
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace earlier results in --out.")] = False,
     rules: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Rules of `data import` that choose the DICOM series.")
+        Path | None, typer.Option(metavar="FILE", help="A rules file from `data import`, to select the DICOM series.")
     ] = None,
     rtstruct: Annotated[
-        bool, typer.Option("--rtstruct", help="For DICOM, also write an RT Structure Set for planning systems.")
+        bool,
+        typer.Option(
+            "--rtstruct", help="For DICOM input, also write an RT Structure Set for treatment planning systems."
+        ),
     ] = False,
     masks: Annotated[
         Path | None,
-        typer.Option(metavar="DIR", help="For a classifier of lesions: drawn masks, or the --out of a segmentation."),
+        typer.Option(
+            metavar="DIR",
+            help="For a lesion classifier: the lesion masks, either manual or the --out folder of a segmentation "
+            "model's predictions.",
+        ),
     ] = None,
     probabilities: Annotated[
-        bool, typer.Option("--probabilities", help="For a segmentation, also write each region's probabilities.")
+        bool,
+        typer.Option("--probabilities", help="For a segmentation model, also write a probability map for each region."),
     ] = False,
 ) -> None:
     """Apply a trained model to new scans.
 
     fedward predict run new-scans --out results
 
-    A segmentation writes a label map on each scan's own grid, volumes.csv, the page outlines.html, and for a DICOM
-    series a DICOM-SEG. A classifier writes predictions.csv and the page heat-maps.html. A result that needs a look
-    gets a note in the table. Exits with 1 if a scan failed; the others are still written.
+    A segmentation model writes a label map on each scan's original voxel grid, volumes.csv and outlines.html. For a
+    DICOM series, it also writes a DICOM-SEG. A classifier writes predictions.csv and heat-maps.html.
+
+    Results that you should review have a note in the CSV file. Exits with 1 if any scan fails, but still writes the
+    other results.
     """
     require("node", "fedward predict")
     from fedward_cli.prediction.options import Options

@@ -45,18 +45,21 @@ def report(
     job: Job,
     out: Annotated[
         Path | None,
-        typer.Option(help="Folder for what is fetched (default: runs/JOB), or for a comparison as HTML and CSV."),
+        typer.Option(
+            help="Folder for the downloaded results (default: runs/JOB), or for a comparison's HTML and CSV files."
+        ),
     ] = None,
     namespace: Namespace = None,
     output: Output = Format.TEXT,
     others: Annotated[
-        list[str] | None, typer.Argument(metavar="[JOB]...", help="More jobs or runs to compare, or folds to join.")
+        list[str] | None,
+        typer.Argument(metavar="[JOB]...", help="More jobs or runs to compare, or cross-validation folds to combine."),
     ] = None,
     without_scans: Annotated[
         bool, typer.Option("--without-scans", help="Also write report-without-scans.html, for sending to others.")
     ] = False,
 ) -> None:
-    """Write the report of a job that has ended, or compare several. A FederatedJob's results are fetched first."""
+    """Write the report of a finished job, or compare several jobs. Results on a cluster are downloaded first."""
     if others:
         _compare([job, *others], out, namespace, output)
         return
@@ -127,10 +130,11 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: F
 def track(
     folder: Annotated[Path, typer.Argument(help="The --out folder of a run, or of `fedward report`.")],
     uri: Annotated[
-        str | None, typer.Option(metavar="URL", help="The MLflow server, or sqlite:///FILE. Default: the job's.")
+        str | None,
+        typer.Option(metavar="URL", help="URL of the MLflow server, or sqlite:///FILE. Default: as set in the job."),
     ] = None,
     experiment: Annotated[
-        str | None, typer.Option(help="The experiment. Default: the job's, or NAMESPACE/JOB.")
+        str | None, typer.Option(help="Name of the MLflow experiment. Default: as set in the job, or NAMESPACE/JOB.")
     ] = None,
     output: Output = Format.TEXT,
 ) -> None:

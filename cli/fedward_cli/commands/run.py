@@ -52,7 +52,7 @@ def run(
     ] = None,
     overrides: Overrides = None,
     save: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Write the job file for a cluster, and run nothing.")
+        Path | None, typer.Option(metavar="FILE", help="Write a job file for a cluster instead of running the job.")
     ] = None,
     baselines: Annotated[bool, typer.Option("--baselines", hidden=True)] = False,
     effort: Effort = None,
@@ -66,7 +66,7 @@ def run(
     root: Root = None,
     lesion: Lesion = None,
 ) -> None:
-    """Run a job on this machine, with the same processes, certificates and protocol as in a cluster.
+    """Train a federated model on this machine, with the same processes, certificates and protocol as on a cluster.
 
     fedward run --site north=data/north --site south=data/south
 
@@ -74,7 +74,8 @@ def run(
 
     fedward run train.py --site north=data/north --site south=data/south --rounds 5
 
-    Ctrl-C stops it; run the same command again to resume. A higher --rounds with the same --out continues a run.
+    Press Ctrl-C to stop, and run the same command again to resume. To train for longer, repeat the command with the
+    same --out and a higher --rounds.
     """
     from fedward_cli.local.request import Request
 
@@ -101,25 +102,31 @@ def run(
 
 def evaluate(
     model: Annotated[
-        Path, typer.Argument(metavar="MODEL", help="The --out folder of `run`, `report` or `models get`, or a bundle.")
+        Path,
+        typer.Argument(
+            metavar="MODEL", help="The trained model: a bundle, or the --out folder of `run`, `report` or `models get`."
+        ),
     ],
     datasets: Annotated[
-        list[str], typer.Argument(metavar="DATASET...", help="Folders with scans and their labels, or NAME=DIR.")
+        list[str],
+        typer.Argument(metavar="DATASET...", help="Folders of scans with ground truth, each as DIR or NAME=DIR."),
     ],
     out: Annotated[
         Path | None, typer.Option(help="Folder for the results. Default: runs/evaluation, then runs/evaluation-2.")
     ] = None,
     overrides: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="FIELD=VALUE", help="Change a job's field: --set evaluation.surfaceTolerance=2"),
+        typer.Option(
+            "--set", metavar="FIELD=VALUE", help="Set a job field, as in --set evaluation.surfaceTolerance=2."
+        ),
     ] = None,
 ) -> None:
-    """Score a trained model on all cases of labelled datasets, and write a report.
+    """Evaluate a trained model on all cases of one or more labelled datasets, and write a report.
 
     fedward evaluate run data/east --out east-test
 
-    To compare two models, evaluate both on the same folders, and give both results to `fedward report`. Exits with 1 if
-    the scoring fails.
+    To compare two models, evaluate both on the same folders and pass both results to `fedward report`. Exits with 1 if
+    the evaluation fails.
     """
     from fedward_cli.local.evaluation import evaluation_request
 
@@ -163,14 +170,22 @@ def plan(
     root: Root = None,
     namespace: Annotated[
         str | None,
-        typer.Option("--namespace", "-n", help="Show the hub's plan of the FederatedJob SOURCE in this namespace."),
+        typer.Option(
+            "--namespace",
+            "-n",
+            help="Show the plan of a job on the cluster. SOURCE is then the name of a FederatedJob in this namespace.",
+        ),
     ] = None,
     as_yaml: Annotated[
-        bool, typer.Option("--yaml", help="Print all fields and reasons as YAML, as into a pipe or a file.")
+        bool,
+        typer.Option(
+            "--yaml",
+            help="Print all settings and reasons as YAML. This is the default when the output is piped or redirected.",
+        ),
     ] = False,
     lesion: Lesion = None,
 ) -> None:
-    """Check a job, and show its main settings with their reasons, and its estimated duration and traffic."""
+    """Check a job without running it. Show its main settings, the reason for each, and estimated time and traffic."""
     width = shutil.get_terminal_size().columns if sys.stdout.isatty() and not as_yaml else None
     if namespace:
         changes = (arguments, sites, overrides, effort, include, external_sites, train_alone, targets, lesion, root)
