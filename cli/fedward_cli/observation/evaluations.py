@@ -137,11 +137,8 @@ def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
 
 
 def departures(history: History) -> Iterator[str]:
-    """Yield sentences that name the sites which withhold scores because a validation or test patient has left.
-
-    Comparing the scores with and without that patient would reveal the patient's diagnosis.
-    """
-    cause = "because scores with and without a patient who has left would reveal that patient's diagnosis"
+    """Yield sentences that name the sites which withhold scores because their validation or test cases have changed."""
+    cause = "because a patient has left or a case has changed, and the difference would reveal that patient's score"
     if sites := [site.name for site in history.status.sites if WITHHELD in site.metrics]:
         yield Advice(
             f"the validation scores of {_listed(sites)} end early, {cause}; the model was chosen among the later "

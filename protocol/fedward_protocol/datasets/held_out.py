@@ -104,7 +104,7 @@ def held_out_digest(cohort: Cohort) -> str | None:
 
     It is None if the content of one is unknown, because it has changed since the start or its fingerprints are erased.
     """
-    altered = _altered_cases(cohort)
+    altered = altered_cases(cohort)
     present = [member for member in _held_out(cohort) if not member.has_left]
     if any(member.case in altered or not member.image for member in present):
         return None
@@ -114,7 +114,7 @@ def held_out_digest(cohort: Cohort) -> str | None:
 
 def is_held_out_intact(cohort: Cohort) -> bool:
     """Return whether a job still has all held-out cases as they were when its cohort was fixed."""
-    altered = _altered_cases(cohort)
+    altered = altered_cases(cohort)
     return not any(member.has_left or member.case in altered for member in _held_out(cohort))
 
 
@@ -148,7 +148,8 @@ def _held_out(cohort: Cohort) -> list[Member]:
     return [member for member in cohort.members if member.part in HELD_OUT_PARTS]
 
 
-def _altered_cases(cohort: Cohort) -> set[str]:
+def altered_cases(cohort: Cohort) -> set[str]:
+    """Return the cases that may be missing, or have other scans or labels than at the job's start."""
     changes = cohort.changes
     if not cohort.altered and (changes.missing or changes.changed_scans or changes.changed_labels):
         # Releases up to 0.9 only counted these cases, so any case may be one of them.

@@ -16,7 +16,8 @@ from fedward_protocol.scores.known_metrics import Direction, direction_of
 WITHHELD = "withheld_after_departure"
 """The name of a placeholder metric that a gateway sends instead of exact scores once a split has lost a patient.
 
-Scores from before and after the loss would reveal that patient's own score.
+Scores from before and after the loss would reveal that patient's own score. Under `minCases`, it also follows a
+corrected scan or label.
 """
 
 

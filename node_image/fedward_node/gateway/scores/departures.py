@@ -2,6 +2,9 @@
 
 Scores with and without a patient differ by that patient: 18 malignant cases before an opt-out and 17 after it are a
 diagnosis. Noisy scores need no such rule, because their ε covers a patient's absence.
+
+Under `minCases`, a corrected scan or label counts as a change too. The differences of two sums and of two sums of
+squares give that patient's old and new score. Another model is no protection, because it may be nearly the same.
 """
 
 from __future__ import annotations
@@ -14,12 +17,14 @@ from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedward_node.gateway.scores.evaluations import Report
+from fedward_node.gateway.scores.evaluations import Report, metric_facts
 from fedward_protocol.datasets.cohort import Cohort, Part
+from fedward_protocol.datasets.held_out import altered_cases
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.scores.overall import WITHHELD
+from fedward_protocol.scores.summaries import Summaries
 
 _log = logging.getLogger(__name__)
 
@@ -36,6 +41,8 @@ class PartSize:
         cases: the number of the split's cases whose patients have not opted out.
         cases_by_patient: the number of cases of each of these patients, the largest first; None without a cohort.
         changed_in_study: the fewest training patients by which the job differs from an earlier one of its study.
+        is_cohort_corrected: whether a case of any split has other scans or labels than at the job's start.
+        altered: the split's cases that are missing or corrected.
     """
 
     patients: int
@@ -45,6 +52,8 @@ class PartSize:
     cases: int = 0
     cases_by_patient: tuple[int, ...] | None = None
     changed_in_study: int = 0
+    is_cohort_corrected: bool = False
+    altered: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, cohort: Cohort, part: Part) -> PartSize:
@@ -52,7 +61,19 @@ class PartSize:
         is_whole = not cohort.changes.missing and not any(member.has_left for member in cohort.members)
         counts = Counter(member.patient for member in cohort.members if member.part == part and not member.has_left)
         by_patient = tuple(sorted(counts.values(), reverse=True)) if cohort.members else None
-        return cls(len(counts), has_departures, cohort.changes.missing, is_whole, counts.total(), by_patient)
+        is_corrected = bool(cohort.changes.changed_scans or cohort.changes.changed_labels)
+        # A trainer of 0.9 names no cases. The counts show its missing ones, but not its corrected ones.
+        altered = altered_cases(cohort) if is_corrected else set(cohort.altered)
+        return cls(
+            patients=len(counts),
+            has_departures=has_departures,
+            missing=cohort.changes.missing,
+            is_cohort_whole=is_whole,
+            cases=counts.total(),
+            cases_by_patient=by_patient,
+            is_cohort_corrected=is_corrected,
+            altered=tuple(member.case for member in cohort.members if member.part == part and member.case in altered),
+        )
 
     def count_for(self, patients: int, total: int) -> int:
         """Convert a minimum number of patients into a minimum for the counts that a training program reports.
@@ -97,11 +118,17 @@ class Departures:
         stored = json.loads(record.read_text()) if record.exists() else {}
         counted = "sampled" if is_sample else "cases"
         first = {"patients": size.patients, "missing": size.missing, counted: cases} | stored
+        content = _identify_content(received, size)
+        if not stored or not size.is_cohort_corrected:
+            # A record of 0.9 lacks the content, and its scores may have left before the correction.
+            first.setdefault("content", content)
         if first != stored:
             write_file(record, json.dumps(first))
         # The cohort does not record in which part a case is missing, so the number of scored cases decides.
         may_differ = size.has_departures or size.missing != first["missing"]
         has_changed = size.patients != first["patients"] or (may_differ and cases != first[counted])
+        if token.min_cases > 1 and content != first.get("content", ""):
+            has_changed = True
         # In a sample, another patient takes the place of a missing one, so the number of cases shows nothing.
         # A validation of all patients has lost some if it covers fewer cases than the sample did.
         is_doubtful = is_sample or cases < first.get("sampled", 0)
@@ -119,9 +146,24 @@ class Departures:
         return self._folder / f"{hashlib.sha256(job.encode()).hexdigest()[:32]}.{part}"
 
 
+def _identify_content(received: Report, size: PartSize) -> str:
+    """Return a digest that differs if a split's scans or labels do. It is empty while they are those of the start."""
+    if not size.altered:
+        return ""
+    digest = hashlib.sha256(" ".join(size.altered).encode())
+    if size.is_cohort_corrected:
+        # The cohort does not show a second correction of the same case, so only the same scores may leave again.
+        given = Summaries.read(received.summaries)
+        digest.update(json.dumps(metric_facts(received.metrics)).encode())
+        digest.update(Summaries(given.moments, given.histograms).message().SerializeToString(deterministic=True))
+    return digest.hexdigest()
+
+
 def _may_check_differ_by_few(leaving: Report, size: PartSize, min_cases: int) -> bool:
     """Return whether a message's label check can differ from an earlier one by a small group of patients."""
     if not size.is_cohort_whole:
+        return True
+    if size.is_cohort_corrected and min_cases > 1:
         return True
     if leaving.summaries.label_check.is_complete:
         return is_small_group(size.changed_in_study, min_cases)
