@@ -198,7 +198,7 @@ def _check(found: Manifest) -> Iterator[ObjectProblem]:
     where = f" -n {metadata['namespace']}" if "namespace" in metadata else ""
     subject, command = f"{kind} {metadata['name']}", _next_command(found, where)
     if not conditions:
-        yield ObjectProblem(Level.WARNING, subject, reasons.PENDING, "no status yet; does the operator run?", command)
+        yield ObjectProblem(Level.WARNING, subject, reasons.PENDING, "no status yet; is the operator running?", command)
     connected = find(conditions, "Connected") or {}
     if kind == "sitepolicy" and connected.get("status") == "True" and connected.get("message"):
         yield ObjectProblem(Level.WARNING, subject, reasons.TOKEN_SHORTENED, connected["message"], command)

@@ -60,7 +60,7 @@ def assumed_speed(work: SiteWork) -> str:
     """Return the words that follow a time on a GPU: what it assumes, and what larger steps than usual cost."""
     if not work.steps:
         return "at an assumed speed"
-    text = f"if a step takes an assumed {work.gpu_step_s:.2g} s"
+    text = f"assuming {work.gpu_step_s:.2g} s per step"
     if (factor := work.gpu_step_s / ASSUMED_STEP_S) >= _LARGE_STEP:
         text += f", which is {factor:.2g} times as long as a step that fits the default model.auto.memory of 8Gi"
     return text
@@ -91,7 +91,7 @@ def short_deadline_warning(plan: Plan, sites: Iterable[Statistics]) -> Iterator[
     step_s = max((work.gpu_step_s for site in known if (work := site_work(plan, site))), default=ASSUMED_STEP_S)
     if (seconds := steps * step_s) > plan.rounds.deadline_s:
         yield Advice(
-            f"the largest site may miss rounds.deadline in every round, and then not train the model: its {steps:,} "
-            f"steps take about {seconds:,.0f} s if a step takes {step_s:.2g} s",
+            "the largest site may miss rounds.deadline in every round and contribute nothing to the model: its "
+            f"{steps:,} steps take about {seconds:,.0f} s at {step_s:.2g} s per step",
             "lengthen the deadline, or give all sites the same, smaller training.localSteps",
         )

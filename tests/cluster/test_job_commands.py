@@ -46,7 +46,7 @@ TRAINS = {
         site("west", "Refused", "ImageNotAllowed", "the policy allows no image like this"),
     ],
     "conditions": [
-        condition("Admitted", "True", "Planned", "the plan is made for 3 sites"),
+        condition("Admitted", "True", "Planned", "the job is planned for 3 sites"),
         condition("Running", "True", "Training", "round 7 of 30"),
         condition("Degraded", "True", "ImageNotAllowed", "west: ImageNotAllowed"),
     ],

@@ -24,7 +24,7 @@ def read_plan(job: Manifest, run: Kubectl) -> Plan:
     if stored is None and is_planned:
         raise ClusterError(f"the ConfigMap {naming.plan(name)} with the job's plan is gone; restore it")
     if stored is None or admitted.get("reason") == reasons.NAME_TAKEN:
-        cause = admitted.get("message") or "the hub has not looked at it"
+        cause = admitted.get("message") or "the hub has not processed it"
         raise ClusterError(f"{name} has no plan yet: {cause}; follow it with `fedward watch {name} -n {namespace}`")
     try:
         return Plan.parse(stored["data"]["plan.json"].encode())

@@ -94,4 +94,4 @@ def _announcements(site_job: Manifest) -> Iterator[tuple[str, str]]:
     if shortage := status_of_site_job(site_job).get("disk", {}).get("shortage"):
         yield Reason.CACHE_TOO_SMALL.value, f"warning: {shortage}"
     if command := retry_command(site_job):
-        yield reasons.FAILED, f"once the cause is repaired, run: {command}"
+        yield reasons.FAILED, f"once the cause is fixed, run: {command}"

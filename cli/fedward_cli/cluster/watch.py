@@ -52,7 +52,7 @@ def poll(
             raise
         except ClusterError as error:
             if not is_away:
-                say(f"the cluster does not answer; trying again: {error}")
+                say(f"the cluster is not responding; retrying: {error}")
             is_away = True
             continue
         if job is None:

@@ -116,7 +116,7 @@ def check_folders(
                 )
         except RefusedError as refused:
             shown = at_site(refused)
-            remedy = shown.remedy or "correct this and check again; no case can be used until then"
+            remedy = shown.remedy or "fix this and check again; no case can be used until then"
             problem = Notice(refused.reason, 0, shown.cause, remedy, setting=descriptions_for(refused))
             if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (advice := _parent_advice(folder)):
                 problem = Notice(refused.reason, 0, shown.cause, advice)
@@ -151,7 +151,7 @@ def _parent_advice(folder: Path) -> str:
     masks = [each for each in siblings if mentions_masks(each.name)]
     if not (scans and masks and own in scans + masks):
         return ""
-    return f"name the folder above it, {folder.parent if folder.name else '..'}, which has both scans and masks"
+    return f"check its parent folder, {folder.parent if folder.name else '..'}, which has both scans and masks"
 
 
 def _document(folder: Path, found: Survey) -> dict[str, Any]:

@@ -44,7 +44,7 @@ def data_section(layout: str, patient_pattern: str | None, lesion: str | None = 
         fields = {"dataset": "local", "format": layout, "patientPattern": patient_pattern, "lesion": lesion}
         return Data.model_validate(fields)
     except re.error as error:
-        raise InputError(f"--patient-pattern is no regular expression: {error}") from None
+        raise InputError(f"--patient-pattern is not a valid regular expression: {error}") from None
     except ValidationError as error:
         first = error.errors()[0]
         option = {"format": "--format", "lesion": "--lesion"}.get(str(first["loc"][0]), "--patient-pattern")

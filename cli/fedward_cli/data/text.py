@@ -37,7 +37,7 @@ def check_text(report: CheckReport) -> str:
     if classes := report.class_table():
         blocks.append(f"Training and validation cases\n{textwrap.indent(str(classes), '  ')}")
         if shares := next((each for each in report.differences if each.code == NoticeCode.CLASS_SHARES_DIFFER), None):
-            note = _row("note", f"{shares.code}: the shares of these classes differ strongly")
+            note = _row("note", f"{shares.code}: the class proportions differ strongly between the datasets")
             blocks.append(f"{note}\n{_remedy(shares.remedy)}")
     if not report.differences and sum(found.statistics is not None for found in report.surveys.values()) > 1:
         blocks.append(differences_text(report))
@@ -82,7 +82,7 @@ def survey_facts(found: Survey) -> Iterator[Fact]:
     if found.opted_out is not None:
         yield "opt-outs", f"{_counted(found.opted_out, 'patient')} left out"
     if found.set_aside:
-        yield "set aside", f"{_counted(found.set_aside, 'case')} left out, as dataset.json asks"
+        yield "set aside", f"{_counted(found.set_aside, 'case')} left out, as listed in dataset.json"
     if found.statistics:
         source = f", {found.account.sources['patients']}" if found.account else ""
         yield "patients", f"{found.statistics.patients}{source}"
@@ -165,17 +165,17 @@ def _statistics(statistics: Statistics) -> Iterator[Fact]:
     unit = "px" if statistics.is_in_pixels else "mm"
     spacing = f"{per_axis(statistics.spacing)} {unit}"
     if statistics.fine_spacing != statistics.coarse_spacing:
-        spacing += f", mostly from {per_axis(statistics.fine_spacing)} to {per_axis(statistics.coarse_spacing)}"
+        spacing += f" (median), mostly {per_axis(statistics.fine_spacing)} to {per_axis(statistics.coarse_spacing)}"
     yield "format", f"{statistics.format}, {dimensions}D"
     yield "spacing", spacing
-    yield "size", f"{per_axis(statistics.extent)} {unit}"
+    yield "size", f"{per_axis(statistics.extent)} {unit} (median, without empty margins)"
     for channel in statistics.channels:
         span = f"{channel.lower:.10g} to {channel.upper:.10g}{' HU' if channel.hounsfield else ''}"
         moments = f"mean {channel.mean:.10g} ± {channel.std:.10g}"
-        yield "channel", f"{channel.name}: {span}{' within the labels' if has_labels else ''}, {moments}"
+        yield "channel", f"{channel.name}: {span}{' in the labelled regions' if has_labels else ''}, {moments}"
     if has_labels:
         overlap = ", which overlap" if statistics.overlapping else ""
-        yield "labels", f"{len(statistics.labels)} found{overlap}; the brackets count the cases with each:"
+        yield "labels", f"{len(statistics.labels)} found{overlap}, listed as value, name (number of cases):"
         yield from _labels(statistics)
     for target in statistics.targets:
         unknown = statistics.cases - sum(each.cases or 0 for each in target.classes)
@@ -183,7 +183,7 @@ def _statistics(statistics: Statistics) -> Iterator[Fact]:
         yield "target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}"
     if statistics.sided_axes:
         axes = ", ".join(AXES[dimensions][axis] for axis in statistics.sided_axes)
-        yield "order", f"in most patients, the labels lie in the same order {axes}"
+        yield "order", f"in most patients, the labelled structures appear in the same order {axes}"
 
 
 def _account(account: Account) -> Iterator[Fact]:

@@ -47,7 +47,7 @@ _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image"
 """The fields of a job's spec that are not part of its plan, and so may change between the attempts of a run."""
 _DEFAULT_MEMORY_MIB = 8192
 _NO_PROFILES = Obstacle(
-    Capability.COARSE_PROFILE, "a site's policy allows no profiles", "remove the setting", is_certain=False
+    Capability.COARSE_PROFILE, "a site's policy does not allow scan profiles", "remove the setting", is_certain=False
 )
 
 
@@ -213,7 +213,10 @@ def _with_available_weights(
     missing = _missing_weights(given, explicit, say)
     may_download = not isinstance(missing, UnreachableError)
     if missing and (network := _network_of(explicit)).is_probe:
-        say(f"warning: training uses no {network.name}, which loses least to the noise, because {missing.detail}")
+        say(
+            f"warning: training cannot use {network.name}, the network most robust to privacy noise, because "
+            f"{missing.detail}"
+        )
         explicit, choices = complete(obstacles=[*obstacles, _lack_of_weights(network)])
         is_weaker = True
         missing = _missing_weights(given, explicit, say, may_download=may_download)
@@ -245,7 +248,10 @@ def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) 
         complete(has_gpu=True)
     except UnresolvableError as error:
         complete(has_gpu=False)
-        say(f"warning: the effort is quick, because full is not possible here: {'; '.join(map(str, error.findings))}")
+        say(
+            "warning: using quick effort, because full effort is not possible here: "
+            f"{'; '.join(map(str, error.findings))}"
+        )
         return False
     return True
 
@@ -261,7 +267,7 @@ def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str]
     if not (lists and found.targets()):  # statistics have only the targets with classes
         return job
     names = [name for name in found.targets() if class_name(name) not in lists]
-    say(visible(f"cells list several findings, so each is a target: {', '.join(names)}"))
+    say(visible(f"the column lists several findings per case, so each finding becomes a target: {', '.join(names)}"))
     targets = [given.get(class_name(name), {"name": name, "classes": [ABSENT, PRESENT]}) for name in names]
     return job.with_spec(spec | {"data": spec["data"] | {"targets": targets}})
 
@@ -291,7 +297,7 @@ def _network_of(job: FederatedJob) -> BuiltInNetwork:
 
 
 def _lack_of_weights(network: BuiltInNetwork) -> Obstacle:
-    remedy = "name a folder with them in FEDWARD_PRETRAINED"
+    remedy = "set FEDWARD_PRETRAINED to a folder that contains them"
     return Obstacle(network, "its pretrained weights are not available", remedy)
 
 

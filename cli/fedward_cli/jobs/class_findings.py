@@ -79,7 +79,8 @@ def _rare_everywhere(classes: Mapping[_Key, str], surveys: Mapping[str, Survey])
     warning = DataWarning(
         code=NoticeCode.CLASS_TINY,
         sites=tuple(site for site, own in named.items() if own.keys() & rare),
-        message=f"classes have fewer than {FEWEST_PATIENTS} patients to learn from in all: {listed(rare.values())}",
-        remedy="Check their spelling. Add patients, or join each with a similar class.",
+        message=f"classes have fewer than {FEWEST_PATIENTS} patients to learn from across all sites: "
+        f"{listed(rare.values())}",
+        remedy="Check their spelling. Add patients, or merge each with a similar class.",
     )
     yield DataFinding(warning)

@@ -27,9 +27,11 @@ def announce_duration(job: JobFile, plan: Plan, say: Callable[[str], None]) -> N
     gpu_s = _gpu_seconds(plan, work)
     if not steps or (seconds := gpu_s or _cpu_seconds(plan, work) or 0) < _SHORT_S:
         return
-    cause = "this machine has a GPU, so the effort is full" if job.is_full_by_default else "the effort is full"
+    cause = (
+        "this machine has a GPU, so the job uses full effort" if job.is_full_by_default else "the job uses full effort"
+    )
     if not gpu_s and any(each.needs_gpu(seconds) for each in work.values()):
-        cause = "warning: the effort full is meant for a GPU"
+        cause = "warning: full effort is meant for a GPU"
     say(
         f"{cause}: about {steps:,} training steps, which take {estimated_duration(plan, job.site_data)}. "
         f"A measured estimate appears once training runs. {_QUICK}"
@@ -44,7 +46,7 @@ def estimated_duration(plan: Plan, found: SiteData | None) -> str:
         return "unknown for a job that only evaluates"
     work = _work_by_site(plan, found) if found else {}
     if len(work) < len(plan.training_sites):
-        return "unknown without usable data of every site; give --site NAME=DIR for each"
+        return "unknown without usable data for every site; give --site NAME=DIR for each"
     busiest = max(work, key=lambda site: work[site].gpu_s)
     are_unequal = len({each.gpu_s for each in work.values()}) > 1
     cause = f"; {busiest} has the most work" if are_unequal else ""

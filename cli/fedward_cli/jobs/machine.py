@@ -143,8 +143,8 @@ def gpu_shortage(plan: Plan) -> str | None:
         return None
     free = max(card.nbytes for card in gpus())
     return (
-        f"training runs on the CPU, because the {free / 2**30:.1f} GiB that are free on the GPU are too little for "
-        "all sites; end other programs that use it, or run fewer sites"
+        f"training runs on the CPU, because the GPU has only {free / 2**30:.1f} GiB free, which is not enough for "
+        "all sites; close other programs that use it, or run fewer sites"
     )
 
 

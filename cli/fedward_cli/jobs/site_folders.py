@@ -110,7 +110,7 @@ def _is_bare_folder(option: str) -> bool:
 def _required_sites(folder: Path, origin: str, remedy: str) -> SiteFolders:
     found = sites_in(folder.expanduser())
     if found is None:
-        raise InputError(f"{origin}: is no folder of sites ({SITES_RULE}); {remedy}")
+        raise InputError(f"{origin}: is not a folder of sites ({SITES_RULE}); {remedy}")
     return found
 
 

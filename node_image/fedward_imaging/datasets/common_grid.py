@@ -26,7 +26,7 @@ def with_common_grid(folder: Folder) -> Folder:
     if not channel:
         return folder
     if channel not in folder.channels:
-        raise invalid('has a "resampleTo" that is no channel', f"name one of {', '.join(folder.channels)}")
+        raise invalid('has a "resampleTo" that is not a channel', f"name one of {', '.join(folder.channels)}")
     folder = replace(folder, cases=tuple(replace(case, grid_channel=channel) for case in folder.cases))
     return folder.with_source("grid", f"that of {channel}, onto which the other files are resampled")
 

@@ -102,8 +102,9 @@ def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[N
         if lacking := lacking_channels(case, channels):
             groups[lacking].append(case.name)
     remedy = (
-        "If these scans were taken, add their files. If not, a job uses these cases only if its plan has "
-        "training.channelDropout, which an automatic segmentation job chooses for the sites that train."
+        "If these scans were acquired, add their files. Otherwise a job uses these cases only with "
+        "training.channelDropout. An automatically configured segmentation job turns that on if a training site "
+        "needs it."
     )
     notices = []
     for lacking, names in groups.items():

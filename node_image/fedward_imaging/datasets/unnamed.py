@@ -62,5 +62,5 @@ def _renamed(values: Mapping[str, T], names: Mapping[str, str]) -> dict[str, T]:
 
 
 def _notice(kind: str, name: str) -> Notice:
-    message = f'the only {kind} counts as the model\'s "{name}"'
+    message = f'the only {kind} is treated as the model\'s "{name}"'
     return Notice(NoticeCode.NAMES_MATCHED, 1, message, "Make sure that they mean the same.")

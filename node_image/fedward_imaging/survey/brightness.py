@@ -57,7 +57,7 @@ def compare_patterns(patterns: Mapping[str, Sequence[float]]) -> list[Difference
     if not opposite:
         return []
     pairs = listed((" and ".join(pair) for pair in opposite), separator="; ")
-    message = f"the pictures of one site look like negatives of another's, bright where those are dark: {pairs}"
-    remedy = "Look at them on the page of fedward data check --html. If so, export them with MONOCHROME1 inverted."
+    message = f"the images of one site look like negatives of another's, with bright and dark swapped: {pairs}"
+    remedy = "View them with fedward data check --html. If they are negatives, export them with MONOCHROME1 inverted."
     involved = tuple(site for site in sites if any(site in pair for pair in opposite))
     return [Difference(NoticeCode.INTENSITIES_DIFFER, involved, message, remedy)]

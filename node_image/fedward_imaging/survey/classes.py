@@ -123,10 +123,10 @@ def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> I
         # They count classes and not cases, whose number the statistics may hide.
         if tiny:
             message = f'classes of "{target}" have fewer than {FEWEST_PATIENTS} patients: {listed(tiny)}'
-            remedy = "Unless other sites have more, add patients, or join classes."
+            remedy = "Add patients or merge classes, unless other sites have more patients in these classes."
             yield Notice(NoticeCode.CLASS_TINY, len(tiny), message, remedy, _cases_of(tiny, groups))
         if withheld:
-            message = f'classes of "{target}" have too few patients to be named outside the site'
+            message = f'classes of "{target}" have so few patients that their names are not shared outside the site'
             remedy = "Check their spelling. A job uses them only if another site has them, or data.targets names them."
             yield Notice(NoticeCode.LABEL_NAME_WITHHELD, len(withheld), message, remedy, _cases_of(withheld, groups))
 

@@ -65,8 +65,8 @@ def _alternatives(masks: _Maps) -> Iterator[tuple[str, _Maps]]:
     yield "each belonged to the previous case", np.roll(masks, -1, axis=0)
     for axis, name in enumerate(AXES[2 if masks.shape[3] == 1 else 3], 1):
         yield f"they were mirrored {name}", np.flip(masks, axis)
-    yield "they were turned by 180 degrees", np.flip(masks, (1, 2))
-    yield "their rows and columns changed places", masks.swapaxes(1, 2)
+    yield "they were rotated by 180 degrees", np.flip(masks, (1, 2))
+    yield "their rows and columns were swapped", masks.swapaxes(1, 2)
 
 
 def _strength(values: NDArray[Any]) -> NDArray[np.float64]:

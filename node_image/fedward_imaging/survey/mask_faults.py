@@ -30,9 +30,11 @@ lesion in ultrasound, may rightly have none.
 _FAINT_CONTRAST = 0.15
 _LEAST_HOUNSFIELD = 150
 """The smallest unusual difference in a label's Hounsfield units. A contrast agent changes most organs by less."""
-_LOOK = "Look at these cases on the page of fedward data check --html."
-_DECLARE_SKIPPED = 'If only some slices were drawn, add this line to dataset.json: "emptySlices": "undrawn"'
-_DRAW_ALL_LABELS = "These slices have another label, so they count as drawn. Draw all labels on the same slices."
+_LOOK = "View these cases with fedward data check --html."
+_DECLARE_SKIPPED = 'If only some slices were annotated, add this line to dataset.json: "emptySlices": "undrawn"'
+_DRAW_ALL_LABELS = (
+    "These slices contain another label, so they count as annotated. Annotate all labels on the same slices."
+)
 
 _Drawn = Sequence[tuple[MeasuredCase, Drawing]]
 
@@ -56,30 +58,30 @@ def mask_faults(
         where(lambda drawing: drawing.blank_share > _MOST_IN_BLANKS),
         NoticeCode.LABEL_ON_BLANK,
         "over a tenth of a label lies in slices, rows or columns where the scan is blank",
-        f"{_LOOK} The scan may be incomplete, or the mask shifted or reversed.",
+        f"{_LOOK} The scan may be incomplete, or the mask shifted or flipped.",
     )
     yield from _about(
         where(lambda drawing: drawing.skips_slices),
         NoticeCode.SLICES_SKIPPED,
-        "a label has empty slices between drawn ones, where the model would learn to miss it",
+        "a label has empty slices between annotated ones, which the model would learn as negatives",
         _DRAW_ALL_LABELS if skips_slices else _DECLARE_SKIPPED,
     )
     yield from _about(
         where(lambda drawing: drawing.is_outline),
         NoticeCode.OUTLINES_UNFILLED,
-        "a label is a thin closed outline, so the model would learn the line and not what it encloses",
-        "Outlines are usually meant to be filled. Unless the label is a thin wall, export filled masks.",
+        "a label is a thin closed contour, so the model would learn the line instead of the area inside it",
+        "Export filled masks, unless the structure really is a thin wall.",
     )
     yield from _about(
         {label: _unusual(own, channels) for label, own in drawn.items()},
         NoticeCode.LABEL_INTENSITY_UNUSUAL,
-        "the area under a label is much brighter or darker than in the other cases",
-        f"{_LOOK} The mask may be mirrored, shifted or another scan's, or the finding may be unusual.",
+        "a labelled region is much brighter or darker than in the other cases",
+        f"{_LOOK} The mask may be mirrored, shifted or from another scan, or the finding may be unusual.",
     )
     edges = [case.measurement.edges for case in cases if case.measurement.edges]
     if edges and (change := better_fit(edges, [case.patient for case in cases])):
-        message = f"the masks do not fit their scans, and would follow their edges better if {change}"
-        remedy = f"{_LOOK} If so, correct the export of the masks."
+        message = f"the masks are misaligned with their scans, and would match the image edges better if {change}"
+        remedy = f"{_LOOK} If they are misaligned, fix the mask export."
         yield from notice_about([case.name for case in cases], NoticeCode.MASKS_MISPLACED, message, remedy)
 
 

@@ -23,8 +23,8 @@ from fedward_protocol.text import any_of, listed, per_axis
 _NOT_HOUNSFIELD = {
     Scale.RAISED: "tissue lies near 1000 instead of 0, as if the intercept of -1024 was not applied",
     Scale.LOWERED: "tissue lies near -1000 instead of 0, as if the intercept of -1024 was applied twice",
-    Scale.UNSIGNED: "hardly a value is negative, as without the intercept, after a window, or in another modality",
-    Scale.NARROW: "the values span less than 50, as after normalisation",
+    Scale.UNSIGNED: "almost no values are negative, which suggests a missing intercept, windowing or another modality",
+    Scale.NARROW: "the values span less than 50, which suggests that they were normalised",
     Scale.WIDE: "many values lie beyond ±3100",
 }
 _SMALLEST_VOLUME = 2.0
@@ -83,8 +83,8 @@ def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
             yield from _about(scales[scale], NoticeCode.NOT_HOUNSFIELD, message, remedy)
     else:
         message = (
-            f"channel {name} looks like Hounsfield units, but is not named as a CT; it is scaled scan by scan "
-            "like MRI, so padding and field of view change its contrast"
+            f"channel {name} looks like Hounsfield units, but is not named as a CT; it is normalised per scan like "
+            "MRI, so padding and field of view change its contrast"
         )
         remedy = (
             'Name the channel CT in dataset.json, as in {"channel_names": {"0": "CT"}}, or set the '
@@ -105,14 +105,20 @@ def _damage(channels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
         message = f"a channel {fault}: {listed(sorted({name for _, name in found}))}"
         remedy = "Export these scans again, or set them aside."
         if fault.is_repairable:
-            remedy = "An automatic segmentation corrects that (training.robustScaling). Otherwise, export them again."
+            remedy = (
+                "Automatically configured segmentation jobs correct this (training.robustScaling). For other jobs, "
+                "export these scans again."
+            )
         yield from notice_about(sorted({case for case, _ in found}), code, message, remedy)
 
 
 def _copied_channels(channels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
     copies = [describe_copies(channels, case.measurement.equal_channels) for case in cases]
     pairs = tuple(sorted(set().union(*copies)))
-    remedy = "Export the missing sequence. If there is none, delete the copy: a segmentation job can do without it."
+    remedy = (
+        "Export the missing sequence. If it was not acquired, delete the copy: a segmentation job can handle a "
+        "missing channel."
+    )
     for notice in _about(list(compress(cases, copies)), NoticeCode.CHANNEL_COPIED, any_of(pairs), remedy):
         yield replace(notice, alternatives=pairs)
 
@@ -125,25 +131,29 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
         if name in expected and not any(case.measurement.voxels[index] for case in cases)
     ]
     if absent:
-        message = f"declared labels occur in no case: {listed(absent)}"
-        remedy = 'If the scans show them, list them under "undrawn" in dataset.json, or the model learns to miss them.'
+        message = f"declared labels do not occur in any case: {listed(absent)}"
+        remedy = (
+            'If these structures are visible but not annotated, list them under "undrawn" in dataset.json. '
+            "Otherwise the model learns to miss them."
+        )
         yield Notice(NoticeCode.LABEL_NEVER_DRAWN, len(cases), message, remedy, ())
     empty = [case for case in cases if not case.measurement.voxels.any()]
-    remedy = "Keep the cases that show nothing to segment; remove those that nobody has labelled yet."
+    remedy = "Keep the cases that have nothing to segment, and remove those that have not been annotated yet."
     if folder.skips_slices and len(cases[0].measurement.spacing) == 3:
         # A scan without a mask file is declared to show nothing, so all of its slices are learnt and scored.
         blank = {case.name for case in folder.cases if case.is_blank}
         healthy = [case for case in empty if case.name in blank]
-        message = "scans without a mask are learnt and scored as showing nothing"
+        message = "scans without a mask are treated as all background in training and evaluation"
         yield from _about(healthy, NoticeCode.LABEL_MAP_EMPTY, message, remedy)
         empty = [case for case in empty if case.name not in blank]
         remedy = (
-            'Because of "emptySlices": "undrawn", an empty mask file is neither learnt nor scored. Draw or remove it.'
+            'Because of "emptySlices": "undrawn", empty masks are not used for training or evaluation. Annotate '
+            "or remove them."
         )
-    yield from _about(empty, NoticeCode.LABEL_MAP_EMPTY, "the label map holds only background", remedy)
+    yield from _about(empty, NoticeCode.LABEL_MAP_EMPTY, "the label map contains only background", remedy)
     if folder.skips_slices and not any(case.measurement.has_gaps for case in cases):
-        message = 'dataset.json has "emptySlices": "undrawn", but no mask has an empty slice between two drawn ones'
-        remedy = "If the masks are complete, remove that line. If not, draw several parallel slices of each scan."
+        message = 'dataset.json has "emptySlices": "undrawn", but no mask has an empty slice between two annotated ones'
+        remedy = "If the masks are complete, remove that line. If not, annotate several parallel slices of each scan."
         yield Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy)
 
 
@@ -157,8 +167,8 @@ def _coverage(cases: _Cases) -> Iterator[Notice]:
         [np.percentile(each, 75, method="lower") if len(each) >= _FEWEST_TO_COMPARE else 1 for each in drawn]
     )
     is_outlier = [row.any() for row in (shares > _MOST) & (shares > _FAR_MORE * usual)]
-    message = f"a label covers most of the scan, and over {_FAR_MORE} times its usual share"
-    remedy = "Look at these masks on the page of fedward data check --html; they may be inverted, or of another label."
+    message = f"a label covers most of the scan, over {_FAR_MORE} times as much as it usually does"
+    remedy = "View these masks with fedward data check --html. They may be inverted, or belong to another label."
     yield from _about(list(compress(cases, is_outlier)), NoticeCode.LABEL_COVERS_MOST, message, remedy)
 
 
@@ -169,8 +179,8 @@ def _size_in_voxels(measurement: Measurement) -> float:
 def _masks_among_scans(cases: _Cases) -> Iterator[Notice]:
     """Warn about scans that have only two or three values, as masks do, unless all scans are like that."""
     suspects = [case for case in cases if all(each.is_like_a_mask for each in case.measurement.channels)]
-    message = "images hold only two or three values, as masks do, and are read as scans"
-    remedy = 'Move them out of the folder, or describe the paths of the scans as "scanPath" in dataset.json.'
+    message = "images are read as scans, but look like masks because they have only two or three values"
+    remedy = 'Move them out of the folder, or set "scanPath" in dataset.json to a pattern that matches only the scans.'
     yield from _about(suspects if len(suspects) < len(cases) else [], NoticeCode.MASK_SUSPECTED, message, remedy)
 
 
@@ -201,7 +211,10 @@ def lost_geometry(measurements: Mapping[str, Measurement]) -> tuple[Notice, ...]
 
 def _size(cases: _Cases) -> Iterator[Notice]:
     odd = [case for case in cases if not _SMALLEST_VOLUME <= max(case.measurement.extent) <= _LARGEST_VOLUME]
-    message = f"by its header, the scan is smaller than {_SMALLEST_VOLUME:g} mm or larger than {_LARGEST_VOLUME:g} mm"
+    message = (
+        f"according to its header, the scan is smaller than {_SMALLEST_VOLUME:g} mm or larger than "
+        f"{_LARGEST_VOLUME:g} mm"
+    )
     remedy = "Unless this is microscopy, correct the spacing or its unit in the header."
     yield from _about(odd, NoticeCode.SPACING_IMPLAUSIBLE, message, remedy)
 
@@ -215,8 +228,8 @@ def _sides(labels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
         wrong = sum(bool(lies_before(case.measurement, pair)[0, 1, 0]) for pair in present)
         if 2 * wrong > len(present):
             swapped.append(case)
-    message = "by the header, labels named left lie on the patient's right, and the reverse"
-    remedy = "Look at the scans on the page of fedward data check --html; correct their orientation or the labels."
+    message = "according to the header, labels named left are on the patient's right, and vice versa"
+    remedy = "View the scans with fedward data check --html, and correct their orientation or the labels."
     yield from _about(swapped, NoticeCode.SIDES_SWAPPED, message, remedy)
 
 

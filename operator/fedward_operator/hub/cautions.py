@@ -62,7 +62,7 @@ def cautions(
             Advice(
                 "the data have channels that model.initial lacks, and that this job does not read: "
                 f"{', '.join(unused)}",
-                "to train on them, list all channels in data.modalities; the input layer then starts from new values",
+                "to train on them, list all channels in data.modalities; the input layer is then reinitialised",
             )
         )
     if exact_scores := exact_scores_warning(plan, capabilities):
@@ -70,8 +70,9 @@ def cautions(
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
         warnings.append(
             Advice(
-                "nothing records how model.initial prepares its scans, so model.auto derives that from these data",
-                "name the weights in their run, bundle or job, or set their channels, normalisation, spacing and patch",
+                "the preprocessing of model.initial is unknown, so model.auto derives it from these data",
+                "point model.initial to the run, bundle or job that the weights came from, or set their channels, "
+                "normalisation, spacing and patch",
             )
         )
     return [*warnings, *_guessed_positives(given, plan, earlier)]
@@ -99,9 +100,9 @@ def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
     differing = [f"{field}: {theirs or 0}" for field, (own, theirs) in settings.items() if own not in (None, theirs)]
     if differing:
         yield Advice(
-            f"the job of model.initial had {', '.join(differing)}, so patients who are held out at "
-            f"{', '.join(shared)} may have trained it, and their scores would be too good",
-            "keep its split",
+            f"scores may be too optimistic: the job of model.initial had {', '.join(differing)}, so that model may "
+            f"have been trained on patients who are now held out at {', '.join(shared)}",
+            "use the same split as that job",
         )
 
 
@@ -115,8 +116,8 @@ def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[str]:
     drops_test = earlier.data.test_share and not plan.data.test_share
     if drops_test and plan.rounds.count and set(plan.training_sites) & set(earlier.training_sites):
         yield Advice(
-            "this job has no test, so it leaves out the test patients of model.initial; only a site without that job's "
-            "cohort, or before version 0.9, trains on them",
+            "this job has no test set, so it leaves out the test patients of model.initial; a site trains on them "
+            "only if it lacks that job's cohort or is older than version 0.9",
             f"to score them, set data.testFraction: {earlier.data.test_share:g}",
         )
 
@@ -127,9 +128,9 @@ def _nobody_held_out(plan: Plan, earlier: Plan) -> Iterator[str]:
     has_same_sites = set(plan.training_sites) <= set(earlier.training_sites)
     if has_same_sites and not (earlier.data.validation_fraction or is_tested):
         yield Advice(
-            "model.initial was trained without validation patients, so this job can score only patients who did "
-            "not train it, and may find none",
-            "add a site that did not train it, in evaluation.externalSites",
+            "model.initial was trained without validation patients, and this job can score only patients whom that "
+            "model was not trained on, so there may be none",
+            "add a site that did not train the model to evaluation.externalSites",
         )
 
 
@@ -142,7 +143,7 @@ def _guessed_positives(given: Mapping[str, Any], plan: Plan, earlier: EarlierMod
         if len(classes) == 2 and class_name(target.name) not in settled and not names_show_positive(*classes):
             negative, positive = classes
             yield Advice(
-                f"{positive} is the positive class of {target.name} only because it sorts last, and the wrong one "
+                f"{positive} is the positive class of {target.name} only because it sorts last, and the wrong choice "
                 "swaps sensitivity and specificity",
                 f"give the order, as in --target {target.name}={negative},{positive}",
             )
@@ -152,8 +153,8 @@ def other_method(reasons: Iterable[str]) -> Iterator[str]:
     """Yield a warning if the `reasons` of the automatic choices show that few rounds have changed the method."""
     if any(TOO_SHORT_FOR_A_HEAD in reason for reason in reasons):
         yield Advice(
-            f"a classifier that begins with fewer than {FIRST_STEP} rounds is fine-tuned, also if rounds are added, "
-            "whereas a longer job trains only a linear head",
+            f"a classifier that begins with fewer than {FIRST_STEP} rounds is fine-tuned, even if you add rounds "
+            "later, whereas a longer job trains only a linear head",
             f"to try that method, start a new run with at least {FIRST_STEP} rounds",
         )
 

@@ -152,7 +152,9 @@ def _replacement(seen: Observed) -> Replacement | Problem | None:
 def _after_node_restart(seen: Observed, attempt: int, planned: Replacement | Problem) -> Decision:
     if isinstance(planned, Problem):
         return Decision(Stage.FAILED, attempt, planned)
-    why = Problem(reasons.NODE_RESTARTED, "the aggregator's node restarted or did not admit it; a new one follows")
+    why = Problem(
+        reasons.NODE_RESTARTED, "the aggregator's node restarted or rejected its pod; a new pod will be started"
+    )
     return Decision(
         Stage.RUNNING,
         attempt,
@@ -192,7 +194,7 @@ def _ended(seen: Observed, job: JobView) -> Decision:
     """
     progress = seen.progress
     if job.complete:
-        message = "every round is trained" if seen.rounds else "the model is evaluated"
+        message = "all training rounds are complete" if seen.rounds else "the evaluation is complete"
         text = seen.early_end.ended_early if seen.early_end else message
         return Decision(Stage.COMPLETED, job.attempt, Problem(reasons.COMPLETED, text))
     if progress is not None and progress.HasField("failure"):
@@ -209,7 +211,7 @@ def _with_advice(seen: Observed, ended: Decision) -> Decision:
     """Add the next step to the message of a job that has lost its sites."""
     if ended.why is None or ended.why.reason != Reason.QUORUM_LOST:
         return ended
-    advice = "To try again, apply the job under a new name, and keep this one, because deleting it deletes its model"
+    advice = "To try again, apply the job under a new name. Keep this job, because deleting it also deletes its model"
     if not seen.spec.wait_for_repair:
         advice += ". With waitForRepair: true, a job waits for a failed site instead of ending"
     return replace(ended, why=Problem(ended.why.reason, f"{ended.why.message}. {advice}"))

@@ -51,12 +51,13 @@ def estimate(
     phases = job_phases(sites.values())
     seconds = sum(phases.values())
     slowest = max(sites, key=lambda name: sites[name].seconds)
-    link = f"at {ASSUMED_MBPS} Mbit/s" if sites[slowest].traffic else "without transfers"
+    link = f"at {ASSUMED_MBPS} Mbit/s" if sites[slowest].traffic else "excluding transfers"
     return {
         "seconds": _shown(seconds),
         "slowestSite": slowest,
         "measured": False,
-        "message": f"{show_estimate(seconds)} {link}, set by {slowest} on {speeds[slowest]} ({show_phases(phases)})",
+        "message": f"{show_estimate(seconds)} {link}, limited by {slowest} on {speeds[slowest]} "
+        f"({show_phases(phases)})",
         "sitesNeedingGpu": needing_gpu,
         "phases": {phase.value: _shown(each) for phase, each in phases.items()},
         "sites": [_site_in_status(name, site, statistics[name]) for name, site in sites.items()],
@@ -113,7 +114,7 @@ def current_duration(seen: Observed) -> DurationInStatusDict | None:
         "seconds": _shown(seconds),
         "slowestSite": progress.slowest_site,
         "measured": True,
-        "message": f"{show_estimate(seconds)} at the pace of the last rounds, set by {progress.slowest_site}",
+        "message": f"{show_estimate(seconds)} at the pace of the last rounds, limited by {progress.slowest_site}",
         "sitesNeedingGpu": needing_gpu,
     }
 

@@ -37,6 +37,6 @@ def lowered_effort(spec: FederatedJobSpec, plan: Plan, with_gpu: Collection[str]
     without = [site for site in plan.training_sites if site not in with_gpu]
     if is_open and plan.rounds.count and with_gpu and without:
         yield (
-            f"the effort is quick for all sites, because there is no GPU at {listed(without)}; for full, apply the job "
-            "again with only sites that offer one"
+            f"all sites use quick effort, because there is no GPU at {listed(without)}; for full effort, apply the "
+            "job again with only the sites that have one"
         )

@@ -52,7 +52,7 @@ def initial_model_conflicts(spec: FederatedJobSpec, trained_by: Collection[str])
     for site in spec.evaluation.external_sites or ():
         if site in trained_by:
             remedy = "make it an ordinary site, which scores only its held-out patients"
-            yield _EXTERNAL, f"the patients of {site} trained model.initial, so it is not external; {remedy}"
+            yield _EXTERNAL, f"model.initial was trained on patients of {site}, so that site is not external; {remedy}"
 
 
 def channel_conflicts(spec: FederatedJobSpec, statistics: Mapping[str, Statistics]) -> Iterator[Conflict]:
@@ -68,7 +68,7 @@ def channel_conflicts(spec: FederatedJobSpec, statistics: Mapping[str, Statistic
         if not lacking or (can_do_without and spec.training.channel_dropout):
             continue
         remedy = "set training.channelDropout to 0.15" if can_do_without else "name its channels as the other sites do"
-        cause = f"{site} has no channel {', '.join(lacking)}, so it could score no case"
+        cause = f"{site} has no channel {', '.join(lacking)}, so it could not evaluate any case"
         yield _EXTERNAL, f"{cause}; {remedy}, or set data.modalities to those that all sites have"
 
 
@@ -100,7 +100,7 @@ def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
     if fraction and spec.model.bundle:
         yield (
             _FOLD if fold else _TEST,
-            "a bundle divides its cases itself; test it with evaluation.externalSites instead",
+            "a bundle splits its cases itself; test it with evaluation.externalSites instead",
         )
     if spec.evaluation.train_alone and not fraction:
         yield _ALONE, "compares the models on test patients; set data.testFraction"

@@ -36,7 +36,7 @@ def labels_condition(sites: Sequence[SiteInJobDict]) -> ConditionState | None:
         message = " ".join(f"{name}: {each['message']}" for name, each in suspect.items())
         return ConditionState(CONDITION, True, reasons.LABELS_DISAGREE, message)
     if unknown := [site["name"] for site in sites if site.get("labelCheck", {}).get("reason") != NO_FAULT]:
-        message = f"the labels of {', '.join(unknown)} could not be judged; see labelCheck in status.sites"
+        message = f"the labels of {', '.join(unknown)} could not be assessed; see labelCheck in status.sites"
         return ConditionState(CONDITION, None, reasons.LABELS_NOT_JUDGED, message)
-    message = "no site has a fault that many of its labels share; single labels may still be wrong"
+    message = "no systematic labelling error was found at any site; individual labels may still be wrong"
     return ConditionState(CONDITION, False, reasons.NO_COMMON_FAULT, message)

@@ -106,7 +106,10 @@ class Planner:
         if isinstance(found, Problem):
             return replace(known, lost=found)
         if _digest(found["plan.json"]) != known.digest:
-            text = f'the ConfigMap "{naming.plan(owner.name)}" holds another plan than the job began with; delete it'
+            text = (
+                f'the ConfigMap "{naming.plan(owner.name)}" no longer holds the plan that the job started with; '
+                "delete it"
+            )
             return replace(known, lost=Problem(reasons.PLAN_LOST, text))
         return replace(known, text=found["plan.json"])
 
@@ -152,7 +155,10 @@ class Planner:
             made = await self._make(owner, spec.model_copy(update={"sites": SiteSelection(names=known.sites)}))
             text = None if isinstance(made, Problem) else made["plan.json"]
         if text is None or _digest(text) != known.digest:
-            message = f'the ConfigMap "{naming.plan(owner.name)}" was deleted, and what it was made from has changed'
+            message = (
+                f'the ConfigMap "{naming.plan(owner.name)}" was deleted, and cannot be recreated because its inputs '
+                "have changed"
+            )
             return replace(known, lost=Problem(reasons.PLAN_LOST, message))
         await self._store(owner, spec, {"plan.json": text})
         return replace(known, text=text)
@@ -307,8 +313,8 @@ def _may_wait(spec: FederatedJobSpec, status: FederatedJobStatusDict, now: datet
 
 def _waiting_for_versions(absent: list[str], spec: FederatedJobSpec) -> Problem:
     text = (
-        f"model.auto waits up to {show_duration(spec.rounds.deadline)} (rounds.deadline) for the version of each "
-        f"external site; connect or remove {listed(absent)}"
+        f"model.auto is waiting up to {show_duration(spec.rounds.deadline)} (rounds.deadline) for each external site "
+        f"to report its version; connect or remove {listed(absent)}"
     )
     return Problem(reasons.WAITING_FOR_SITES, text[:2048])
 

@@ -89,7 +89,7 @@ def code_of(data: Mapping[str, str]) -> dict[str, str]:
     if not data:
         raise UnresolvableError(FieldError(("data",), "holds no file"))
     if nbytes > MOST_NBYTES:
-        message = f"holds {nbytes} bytes, and a ConfigMap takes {MOST_NBYTES}; {_USE_AN_IMAGE}"
+        message = f"holds {nbytes} bytes, but the limit of a ConfigMap is {MOST_NBYTES}; {_USE_AN_IMAGE}"
         raise UnresolvableError(FieldError(("data",), message))
     return dict(sorted(data.items()))
 
@@ -182,8 +182,8 @@ def without_automatic_test(job: FederatedJob, sites: Collection[str], earlier: E
         return job
     if earlier is None or not earlier.plan.model.is_built_in:
         text = (
-            "nothing records how these weights prepare their scans; name them in their run, bundle or job, or write a "
-            "job without model.auto that has their network, channels, normalisation, spacing and patch"
+            "the preprocessing of these weights is unknown; point to the run, bundle or job that they came from, or "
+            "write a job without model.auto that sets their network, channels, normalisation, spacing and patch"
         )
         raise UnresolvableError(FieldError(("spec", "model", "initial"), text))
     spec = given_fields(job.spec)
@@ -397,7 +397,7 @@ def _match_sites(job: FederatedJob, known: Mapping[str, Mapping[str, str]]) -> t
     if not names:
         return names, [FieldError(path, "selects no FederatedSite")]
     if len(names) > _MAX_SITES:
-        return names, [FieldError(path, f"selects {len(names)} sites; a job takes {_MAX_SITES} at most")]
+        return names, [FieldError(path, f"selects {len(names)} sites; a job can have {_MAX_SITES} at most")]
     return names, []
 
 
@@ -421,5 +421,5 @@ def _impossible_numbers(job: FederatedJob, nsites: int, quorum: int) -> Iterator
             text = f"secure aggregation needs at least {fewest} sites, and there are {nsites}"
         yield FieldError(("spec", "rounds", "quorum"), text)
     if rule.is_secure and nsites > _MAX_SECURE_SITES:
-        text = f"secure aggregation takes {_MAX_SECURE_SITES} sites at most, not {nsites}"
+        text = f"secure aggregation supports {_MAX_SECURE_SITES} sites at most, not {nsites}"
         yield FieldError(("spec", "aggregation", "secure"), text)

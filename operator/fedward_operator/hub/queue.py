@@ -172,7 +172,7 @@ def _waits_for(seen: Observed, counted: Sequence[str], admitting: Sequence[str],
         against += [f"{site} (no answer yet)" for site in counted if site not in answered]
         return Problem(reasons.WAITING_FOR_ADMISSION, f"{count}; waiting for {', '.join(against)}")
     places = [
-        f"place {part.position} in the queue of {site}" if part.position else f"in the queue of {site}"
+        f"position {part.position} in the queue at {site}" if part.position else f"in the queue at {site}"
         for site, part in answered.items()
         if part.position or part.reason == reasons.WAITING_FOR_TURN  # a site of 0.2 reports no place
     ]

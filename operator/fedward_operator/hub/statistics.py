@@ -25,8 +25,8 @@ from fedward_protocol.text import listed
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
 _KNOWN_CODES = frozenset((*NoticeCode, *CaseProblem))
-_NOT_INSPECTED = "no inspection has produced them yet, see kubectl describe spol there"
-_UNREADABLE = "this hub cannot read the statistics, so upgrade it"
+_NOT_INSPECTED = "the dataset inspection has not produced statistics yet (see kubectl describe spol at the site)"
+_UNREADABLE = "this hub cannot read the statistics, so upgrade the hub"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,9 @@ class SharedData:
         for site, remedy in self.remedies.items():
             sites_by_remedy.setdefault(remedy, []).append(site)
         texts = "; ".join(f"{', '.join(sites)}: {remedy}" for remedy, sites in sites_by_remedy.items())
-        return Problem(reasons.STATISTICS_MISSING, f"model.auto waits for the statistics of every site. {texts}")
+        return Problem(
+            reasons.STATISTICS_MISSING, f"model.auto is waiting for dataset statistics from every site. {texts}"
+        )
 
     def summary(
         self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = (), channels: Sequence[str] = ()

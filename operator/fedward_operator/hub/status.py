@@ -78,7 +78,7 @@ NOT_OFFERED = reasons.HUB_DOES_NOT_TRACK
 LOGGED = reasons.LOGGED
 NOT_LOGGED = reasons.NOT_LOGGED
 """These three reasons of the condition `Tracked` are final once the job has ended."""
-_LOG_BY_HAND = "fedward report JOB, then fedward track FOLDER, logs it from your machine"
+_LOG_BY_HAND = "run fedward report JOB and then fedward track FOLDER to log it from your machine"
 
 
 def tracked_condition(
@@ -98,11 +98,11 @@ def tracked_condition(
         return ConditionState("Tracked", False, tracker.refused.reason, tracker.refused.message)
     if not ended:
         return ConditionState(
-            "Tracked", None, reasons.JOB_NOT_FINISHED, f"{server} receives the run when the job has ended"
+            "Tracked", None, reasons.JOB_NOT_FINISHED, f"the run will be logged to {server} when the job ends"
         )
     job = tracker.job
     if job is not None and job.complete:
-        return ConditionState("Tracked", True, LOGGED, f"{server} has everything")
+        return ConditionState("Tracked", True, LOGGED, f"the whole run has been logged to {server}")
     if job is not None and job.failed is not None:
         return ConditionState("Tracked", False, NOT_LOGGED, f"{server}: {job.failed[1]}; {_LOG_BY_HAND}")
     where = f"; kubectl logs -n {job.namespace} job/{job.name} shows problems" if job else ""
@@ -224,7 +224,7 @@ def _note_on_score(seen: Observed) -> str:
     if warning := direction_warning(evaluation, seen.spec.data.regions) or assumed_direction(seen.spec):
         return f"; warning: {warning}"
     if metrics and seen.progress and seen.progress.is_sample:
-        return "; the scores are of samples of the validation patients"
+        return "; the scores come from a sample of the validation patients"
     metric = evaluation.metric
     mean = name_of_mean(metric)
     return "; the score is a mean of the sites' AUCs, not the pooled AUC" if mean != metric and mean in metrics else ""
@@ -338,7 +338,7 @@ def _site_state(
     elif progress is None and before and stage in ENDED and state == reasons.PENDING:
         state = before["state"]
     if stage in (Stage.RUNNING, Stage.WAITING) and not seen.connected.get(name) and state not in TAKES_PART:
-        state, reason, message = "Offline", reasons.SITE_OFFLINE, "the site sends no heartbeats"
+        state, reason, message = "Offline", reasons.SITE_OFFLINE, "the site is not sending heartbeats"
     return state, reason, message
 
 
@@ -347,7 +347,7 @@ def _findings(
 ) -> Iterator[ConditionState]:
     stage, why = decision.stage, decision.why
     if seen.sites is not None:
-        yield ConditionState("Admitted", True, reasons.PLANNED, f"the plan is made for {_sites(len(seen.sites))}")
+        yield ConditionState("Admitted", True, reasons.PLANNED, f"the job is planned for {_sites(len(seen.sites))}")
     else:
         yield ConditionState("Admitted", False, why.reason if why else reasons.UNPLANNED, why.message if why else "")
     message = _explain(seen, why or standing.waits_for) + _note_on_score(seen)
@@ -391,7 +391,7 @@ def _explain(seen: Observed, why: Problem | None) -> str:
     if seen.progress.state == "Waiting" and absent:
         return f"waiting for {absent} to start and read the data"
     if seen.rounds == 0:
-        return "the sites evaluate the model"
+        return "the sites are evaluating the model"
     return seen.progress.ended_early or f"round {seen.progress.round} of {seen.rounds}"
 
 
@@ -405,7 +405,9 @@ def _quorum(seen: Observed, stage: Stage, sites: Sequence[SiteInJobDict]) -> Con
         return ConditionState("QuorumMet", True, reasons.COMPLETED, f"every round reached its quorum of {quorum}")
     reason = reasons.ENOUGH_SITES if count >= quorum else reasons.TOO_FEW_SITES
     verb = "takes" if count == 1 else "take"
-    return ConditionState("QuorumMet", count >= quorum, reason, f"{_sites(count)} {verb} part, the quorum is {quorum}")
+    return ConditionState(
+        "QuorumMet", count >= quorum, reason, f"{_sites(count)} {verb} part, and the quorum is {quorum}"
+    )
 
 
 def _sites(count: int) -> str:

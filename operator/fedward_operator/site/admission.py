@@ -98,7 +98,7 @@ def admit(
     if rejected := next(_rejected(job, policy, installed_image, is_new=is_new), None):
         return rejected
     if is_new and job.dataset in undeclared and _may_claim_patients(job, policy):
-        remedy = "the hospital has to declare them, and to inspect the dataset again"
+        remedy = "the hospital must declare them and inspect the dataset again"
         return Rejected(Reason.PATIENTS_UNDECLARED.value, f"{describe(Reason.PATIENTS_UNDECLARED)}; {remedy}")
     return next(_pending(policy, approval, now), None) or _admitted(job, policy, installed_image, now)
 
@@ -110,12 +110,12 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, *,
         yield Rejected(reasons.PLAN_INVALID, "this site's version cannot read the plan")
         return
     if not _matches(plan, job):
-        yield Rejected(reasons.PLAN_MISMATCH, "the plan is not the one of this request")
+        yield Rejected(reasons.PLAN_MISMATCH, "the plan does not match this request")
     dataset = next((each for each in policy.datasets if each.name == job.dataset), None)
     if dataset is None:
         yield Rejected(reasons.DATASET_NOT_OFFERED, f'the site has no dataset "{job.dataset}"')
     elif dataset.format and plan.data.format not in ("auto", "files", dataset.format):
-        text = f'the dataset "{dataset.name}" has the format {dataset.format}, the job expects {plan.data.format}'
+        text = f'the dataset "{dataset.name}" has the format {dataset.format}, but the job expects {plan.data.format}'
         yield Rejected(reasons.DATASET_FORMAT_MISMATCH, text)
     if job.image not in (None, installed_image) and not _is_allowed(job.image or "", policy.allowed_images):
         text = f'the site does not allow the image "{job.image}"; leave spec.image out to use the installed one'
@@ -127,7 +127,7 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, *,
     yield from _exceeds_limits(job, policy)
     yield from _forbidden_tolerations(job, policy)
     if plan.model.local and policy.state_volume is not None and policy.state_volume.enabled is False:
-        yield Rejected(reasons.STATE_VOLUME_REQUIRED, "the site has no volume that keeps the tensors of model.local")
+        yield Rejected(reasons.STATE_VOLUME_REQUIRED, "the site has no volume to store the tensors of model.local")
 
 
 def violates_privacy(plan: Plan, privacy: Privacy, site: str = "", *, is_new: bool = True) -> Iterator[Rejected]:
@@ -152,7 +152,7 @@ def _lacks_protection(plan: Plan, privacy: Privacy, site: str) -> Iterator[Rejec
     if plan.is_external(site):
         return  # the other rules are about training, and the gateway lets no update of this site leave
     if privacy.allow_profiles is False and sends_profiles(plan):
-        text = "the site sends no profiles of its scans; set training.predictionChecks to false in the job"
+        text = "the site does not share scan profiles; set training.predictionChecks to false in the job"
         yield Rejected(reasons.PROFILES_NOT_ALLOWED, text)
     if plan.evaluation.train_alone and not limits.train_alone:
         yield Rejected(
@@ -173,7 +173,7 @@ def _lacks_protection(plan: Plan, privacy: Privacy, site: str) -> Iterator[Rejec
     yield from _objects_to_shared_noise(plan, privacy)
     cases = (plan.training.local_steps or 0) * plan.training.batch_size  # other programs have their own batch size
     if plan.model.is_built_in and plan.rounds.count and is_small_group(cases, privacy.min_cases):
-        text = f"a round trains on {cases} cases, the site's minCases is {privacy.min_cases}; raise localSteps"
+        text = f"a round trains on {cases} cases, but the site's minCases is {privacy.min_cases}; raise localSteps"
         yield Rejected(reasons.TOO_FEW_CASES, text)
 
 
@@ -218,11 +218,11 @@ def _exceeds_limits(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Reject
         yield Rejected(reasons.GPU_NOT_ALLOCATED, "the site allocates no GPUs")
     if policy.gpus is not None and gpus > policy.gpus.count:
         yield Rejected(
-            reasons.TOO_MANY_GPUS, f"the job requests {gpus} GPUs and the site allocates {policy.gpus.count}"
+            reasons.TOO_MANY_GPUS, f"the job requests {gpus} GPUs, but the site allocates {policy.gpus.count}"
         )
     for name, request, limit in _quantities(job, policy):
         if request and limit and parse_quantity(request) > parse_quantity(limit):
-            yield Rejected(reasons.LIMIT_EXCEEDED, f"the job requests {request} of {name}, the limit is {limit}")
+            yield Rejected(reasons.LIMIT_EXCEEDED, f"the job requests {request} of {name}, but the limit is {limit}")
 
 
 def _forbidden_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:
@@ -244,7 +244,7 @@ def _quantities(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[tuple[str,
 
 def _pending(policy: SitePolicySpec, approval: Approval | None, now: datetime) -> Iterator[Pending]:
     if policy.approval == "manual" and approval is None:
-        yield Pending(reasons.APPROVAL_PENDING, "a person of the hospital has to approve the job")
+        yield Pending(reasons.APPROVAL_PENDING, "someone at the hospital has to approve the job")
     if policy.schedule is not None and (opens := next_opening(policy.schedule, now)) is not None:
         text = f"trainers may run from {opens.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
         yield Pending(reasons.OUTSIDE_WINDOW, text, (opens - now).total_seconds())

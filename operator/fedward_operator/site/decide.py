@@ -31,7 +31,7 @@ _EVICTIONS_WITHIN = timedelta(days=1)
 
 WITHOUT_SLOT = {
     reasons.WAITING_FOR_TURN: "other jobs are running",
-    reasons.YIELDED: "the job cannot advance without other sites, so another job has its slot until it can",
+    reasons.YIELDED: "the job is waiting for other sites, so another job is using its slot in the meantime",
     reasons.REQUEUED: "the trainer did not start, so other jobs run first",
 }
 """The message that the hub receives about a job that waits for room to run its trainer, by reason."""
@@ -118,7 +118,9 @@ def _running(seen: ObservedSiteJob, seconds: float | None) -> SiteJobDecision:
         )
         return SiteJobDecision(SiteJobStage.RUNNING, seen.stranded, seconds, is_blocked and seen.may_replace)
     if trainer is not None and trainer.suspended:
-        why = Problem(reasons.QUEUED, "the hospital's scheduler has suspended the trainer; it resumes by itself")
+        why = Problem(
+            reasons.QUEUED, "the hospital's scheduler has suspended the trainer; it will resume automatically"
+        )
         return SiteJobDecision(SiteJobStage.RUNNING, why, seconds)
     return SiteJobDecision(SiteJobStage.RUNNING, seen.refused or diagnose(seen.pods, seen.not_created), seconds)
 
@@ -143,7 +145,7 @@ def _without_slot(seen: ObservedSiteJob) -> Problem:
     place = seen.place
     reason = place.reason or reasons.WAITING_FOR_TURN
     if reason not in WITHOUT_SLOT:
-        return Problem(reason, "the hub releases the job once enough sites have admitted it")
+        return Problem(reason, "the hub will start the job once enough sites have admitted it")
     message = WITHOUT_SLOT[reason]
     if place.holders:
         message += f"; running: {', '.join(place.holders)}"
@@ -170,7 +172,7 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
         return _evicted_too_often(seen, pods)
     # The Job's message is read because the pod's status may arrive later.
     if f"exit code {FRESH_POD} " in job.failed[1] and job.restarts < seen.spec.backoff_limit:
-        why = Problem(reasons.RESTARTING, "the training program kept failing; a fresh pod follows")
+        why = Problem(reasons.RESTARTING, "the training program kept failing; a new pod will be started")
         is_counted = restarts_of(seen.status, seen.spec.attempt) > job.restarts
         return SiteJobDecision(SiteJobStage.WAITING, why, replaces_trainer=is_counted, restarts=job.restarts + 1)
     if (decision := _after_node_restart(seen, job)) is not None:
@@ -191,7 +193,7 @@ def _after_node_restart(seen: ObservedSiteJob, job: JobView) -> SiteJobDecision 
         return None
     if isinstance(planned, Problem):
         return SiteJobDecision(SiteJobStage.FAILED, planned)
-    why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or did not admit it; a new trainer follows")
+    why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or rejected its pod; a new pod will be started")
     is_due = planned.in_s <= 0
     return SiteJobDecision(SiteJobStage.WAITING, why, max(planned.in_s, 1.0), is_due, replacements=planned.history)
 

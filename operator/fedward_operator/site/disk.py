@@ -60,5 +60,5 @@ def compare_disk(
     if volume_gib(need.training) <= max(room_gib, _SMALL_GIB):
         return DiskInStatus(required=required, available=available)
     room = f"the trainer's {available} of disk space" if available else "the node's disk, whose free space is unknown"
-    shortage = f"the preprocessed training scans may not fit {room}; {remedy}"
+    shortage = f"the preprocessed training scans may not fit in {room}; {remedy}"
     return DiskInStatus(required=required, available=available, shortage=shortage)

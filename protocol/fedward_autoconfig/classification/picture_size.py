@@ -32,8 +32,8 @@ def choose_volume_size(draft: Draft, pool: CombinedStatistics, slice_axis: int) 
     pixels = max(_slice_side(site, slice_axis) for site in pool.sites.values())
     side = next((each for each in _SLICE_SIDES if pixels <= _SLIGHT_SHRINKING * each), SIDE)
     most = _MOST_SLICES[draft.effort]
-    size = "the size that the backbone was trained on" if side == SIDE else "about its own size"
-    reason = f"up to {most} evenly spaced slices, each in {size}; a small finding is lost without data.lesion"
+    size = "the backbone's pretraining size" if side == SIDE else "about its original size"
+    reason = f"up to {most} evenly spaced slices, each at {size}; small findings are lost unless you set data.lesion"
     return draft.choose("training.patch", [side, side, most], reason)
 
 
@@ -47,7 +47,7 @@ def _slice_side(site: Statistics, slice_axis: int) -> float:
 
 def choose_lesion_size(draft: Draft, side: int) -> list[int]:
     """Choose `training.patch` for the lesions of 2D images, and return it. The size of the images does not matter."""
-    return draft.choose("training.patch", [side, side], "the box around the lesion, with a margin")
+    return draft.choose("training.patch", [side, side], "the lesion's bounding box, with a margin")
 
 
 def choose_picture_size(draft: Draft, pool: CombinedStatistics, least: int, reason: str, fitting: float) -> list[int]:
@@ -66,7 +66,7 @@ def choose_picture_size(draft: Draft, pool: CombinedStatistics, least: int, reas
     side = least
     if multiple > 1:
         side = multiple * SIDE
-        reason = "large pictures keep more detail, as far as time and memory allow"
+        reason = "as large as time and memory allow, to preserve detail"
     if wanted > 1:
-        reason += f"; one pixel then stands for {pixels / side**2:,.0f}, so small findings can vanish"
+        reason += f"; each pixel then covers {pixels / side**2:,.0f} original pixels, so small findings can vanish"
     return draft.choose("training.patch", [side, side], reason)

@@ -113,17 +113,17 @@ def _configure_whole_backbone(
         patch = choose_lesion_size(draft, side)
     else:
         patch = choose_picture_size(
-            draft, pool, side, f"each picture is resized, for the effort {draft.effort}", fitting
+            draft, pool, side, f"each image is resized to the input size for {draft.effort} effort", fitting
         )
     pictures = patch[0] * patch[-1] / SIDE**2
     size = _choose_batch_size(draft, pictures * backbone.megabytes_per_picture, memory_gib)
     _choose_equal_steps(draft, pool, samples, size)
     steps = _choose_round_length(draft, samples, size, _FEWEST_WHOLE_BACKBONE_STEPS)
-    reason = "enough for a pretrained network, and for momentum at the server to settle"
+    reason = "enough to fine-tune a pretrained network, and for server momentum to settle"
     rounds = draft.choose("rounds.count", _WHOLE_BACKBONE_ROUNDS[draft.effort], reason)
 
     if not draft.has_noise:
-        draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
+        draft.choose("training.optimizer.name", "Muon", "this network converges in fewer steps than with AdamW")
     rate = backbone.learning_rate / 5 if draft.get("model.initial") else backbone.learning_rate
     _choose_optimizer(draft, rate, decay=0.01)
     choose_momentum(draft, samples, steps, rounds)
@@ -173,7 +173,9 @@ def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
     kinds = [[channel_name(each.name) for each in site.channels] for site in pool.sites.values()]
     if all(kind in PICTURES for kind in kinds):
         is_colour = all(kind == RGB for kind in kinds)
-        reason = "all sites have colour pictures" if is_colour else "grey pictures; colour would only show the site"
+        reason = (
+            "all sites have colour images" if is_colour else "greyscale, because colour would only identify the site"
+        )
         wanted = [channel_name(name) for name in draft.choose("data.modalities", RGB if is_colour else GREY, reason)]
     else:
         wanted = choose_modalities(draft, pool)
@@ -187,35 +189,48 @@ def _normalization(name: str, pool: CombinedStatistics, *, has_lesion: bool) -> 
     found = [each for site in pool.sites.values() for each in site.channels if channel_name(each.name) == name]
     if found and all(each.hounsfield for each in found):
         if has_lesion:
-            return {"method": "zscore"}, "no window of CT suits lung, liver and bone, so each crop is scaled by itself"
-        return _SOFT_TISSUE, "CT is shown in a window for soft tissue"
+            return {
+                "method": "zscore"
+            }, "no single CT window suits lung, liver and bone, so each crop is normalised separately"
+        return _SOFT_TISSUE, "CT is clipped to a soft-tissue window"
     if found and pool.dimensions == 2 and all(each.lower >= 0 and 32 <= each.upper <= 255 for each in found):
-        return _EIGHT_BITS, "pictures of 8 bits are shown as they are"
+        return _EIGHT_BITS, "8-bit images keep their original contrast"
     if pool.dimensions == 3 and pool.is_masked:
         return {
             "method": "nonzero"
-        }, "the values have no unit, so each scan is scaled by itself, without its empty background"
-    return {"method": "zscore"}, "the values have no unit, so each scan is scaled by itself"
+        }, "the intensities are not calibrated, so each scan is normalised separately, ignoring its empty background"
+    return {"method": "zscore"}, "the intensities are not calibrated, so each scan is normalised separately"
 
 
 def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
-    reason = "its features suit many kinds of images without further training"
+    reason = "its pretrained features work for many kinds of images without fine-tuning"
     draft.choose("model.network.name", DEFAULT_CLASSIFIER.name, reason)
     weights = DEFAULT_CLASSIFIER.required_weights
     draft.choose("model.network.pretrained", weights.name, weights.credit())
     if draft.is_private:
-        blocks, reason = 0, "noise on millions of parameters would erase the pretraining, so only a linear head trains"
+        blocks, reason = (
+            0,
+            (
+                "only a linear head is trained, because privacy noise on millions of parameters would erase the "
+                "pretraining"
+            ),
+        )
     elif draft.is_quick and 0 < (draft.get("rounds.count") or 0) < FIRST_STEP and not draft.get("training.penalties"):
         blocks, reason = _TRAINED_BLOCKS, TOO_SHORT_FOR_A_HEAD
     elif draft.is_quick or draft.get("training.penalties"):
-        blocks, reason = 0, "the backbone stays frozen, so each case passes it once and only a linear head travels"
+        blocks, reason = (
+            0,
+            "the backbone is frozen, so features are computed once per case and only a linear head is exchanged",
+        )
     else:
-        blocks, reason = _TRAINED_BLOCKS, "the last blocks adapt to the images; the others stay as they are"
+        blocks, reason = _TRAINED_BLOCKS, "the last blocks are fine-tuned, and the others stay frozen"
     draft.choose("model.network.args.trained_blocks", blocks, reason)
     if pool.dimensions == 3:
         coarsest = max(range(3), key=lambda axis: (pool.spacing[axis], axis))
         axis = coarsest if pool.spacing[coarsest] > 1.5 * pool.spacing[2] else 2
-        draft.choose("model.network.args.slice_axis", axis, "the plane in which the scans are finest, or else axial")
+        draft.choose(
+            "model.network.args.slice_axis", axis, "the plane with the highest resolution, or axial if there is none"
+        )
     try:
         return Architecture.model_validate(draft.get("model.network.args"))
     except ValidationError as error:
@@ -230,7 +245,7 @@ def _choose_size(draft: Draft, pool: CombinedStatistics, architecture: Architect
     elif draft.get("data.lesion"):
         patch = choose_lesion_size(draft, LESION_SIDES[draft.effort])
     else:
-        reason = "each picture is resized to the size that the backbone was trained on"
+        reason = "each image is resized to the backbone's pretraining size"
         patch = choose_picture_size(draft, pool, SIDE, reason, fitting)
     if len(patch) != pool.dimensions:
         kind = "2D images, which need two" if pool.dimensions == 2 else "volumes, which need three"
@@ -242,26 +257,27 @@ def _choose_size(draft: Draft, pool: CombinedStatistics, architecture: Architect
 def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
     given_rounds = draft.get("rounds.count")
     count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
-    reason = f"from strong to weak for about {sum(samples):,} training cases; the validation patients decide"
+    reason = f"L2 penalties to try for about {sum(samples):,} training cases; validation selects the best"
     if not _can_count_on_validation(draft):
         # The last round would become the final model, and it has the weakest penalty.
         count = 1
         reason = (
-            "one middle penalty, because the sites may be too small to release the validation scores that choose one"
+            "a single moderate L2 penalty, because the sites may be too small to share the validation scores needed "
+            "to tune it"
         )
     strongest = round(2 * math.log10(_STRONGEST_PENALTY / sum(samples))) - (_PENALTIES - count) // 2
     penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
     penalties = draft.choose("training.penalties", penalties, reason)
-    reason = f"{_ROUNDS_PER_PENALTY} for each penalty reach the fit on pooled data; each sends one gradient"
+    reason = f"{_ROUNDS_PER_PENALTY} rounds per penalty match a fit on pooled data; each round sends one gradient"
     rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
     rounds_per_penalty = max(1, rounds // len(penalties))
-    every = draft.choose("evaluation.every", rounds_per_penalty, "once for each penalty, when its fit is done")
+    every = draft.choose("evaluation.every", rounds_per_penalty, "once per penalty, at the end of its fit")
     if draft.get("evaluation.noise") is None:  # the log loss is unbounded, so it cannot leave with noise
-        reason = "it chooses the penalty more reliably than the AUC of few patients"
+        reason = "with few patients, log loss selects the penalty more reliably than AUC"
         draft.choose("evaluation.metric", "log_loss", reason)
     patient_rounds = max(2 * rounds_per_penalty, FIRST_STEP)
     patience = max(2, math.ceil(patient_rounds / every))
-    draft.choose("rounds.patience", patience, "weaker penalties are not tried once two in a row were no better")
+    draft.choose("rounds.patience", patience, "training stops early once two penalties in a row bring no improvement")
 
 
 def _can_count_on_validation(draft: Draft) -> bool:
@@ -285,18 +301,22 @@ def _choose_private_head(draft: Draft, samples: list[int]) -> None:
     distance = _PRIVATE_DISTANCE * signal_to_noise(draft, samples, rounds)
     if private.target_epsilon:  # with a fixed noise, more rounds would raise ε
         rounds = min(max(rounds, 20 * round(distance / _PRIVATE_CLIP / _LARGEST_RATE / 20)), _MOST_PRIVATE_ROUNDS)
-    rounds = draft.choose("rounds.count", rounds, "each is one noisy step on all patients; more would add little")
+    rounds = draft.choose(
+        "rounds.count", rounds, "each round is one noisy gradient step on all patients; more would add little"
+    )
 
     length = math.sqrt(
         case_features(Data.model_validate(draft.get("data")), Training(patch=draft.get("training.patch")))
     )
-    reason = "only the gradients of patients whom the model still gets wrong are clipped"
+    reason = "clips only the gradients of patients whom the model still misclassifies"
     bound = draft.choose("training.differentialPrivacy.maxGradNorm", round(_PRIVATE_CLIP * length, 1), reason)
     rate = min(distance / max(1, rounds) / bound / length, _LARGEST_RATE / length**2)
-    reason = f"the head moves as far as the noise on about {patients:,} patients allows"
-    draft.choose("training.optimizer.name", "SGD", "a step must be linear in the noisy sum")
+    reason = f"as high as the privacy noise allows with about {patients:,} patients"
+    draft.choose("training.optimizer.name", "SGD", "each step must be linear in the noisy sum of gradients")
     draft.choose("training.optimizer.lr", float(f"{rate:.2g}"), reason)
-    draft.choose("evaluation.every", max(1, rounds), "the noise decides the length of training, not the validation")
+    draft.choose(
+        "evaluation.every", max(1, rounds), "only at the end, because the privacy noise determines how long to train"
+    )
 
 
 def _choose_trained_tensors(draft: Draft, architecture: Architecture) -> None:
@@ -304,7 +324,7 @@ def _choose_trained_tensors(draft: Draft, architecture: Architecture) -> None:
     trainable = [f"backbone.vit.blocks.{number}.*" for number in blocks] + ["backbone.vit.norm.*", "head.*"]
     trainable += ["attention.*"] if len(draft.get("training.patch")) == 3 else []
     trainable += PROFILES if draft.get("training.predictionChecks") else ()
-    draft.choose("model.trainable", trainable, "only these tensors travel after the first model")
+    draft.choose("model.trainable", trainable, "only these tensors are exchanged once the sites have the initial model")
 
 
 def _choose_fine_tuning(
@@ -312,11 +332,11 @@ def _choose_fine_tuning(
 ) -> None:
     size = _choose_batch_size(draft, pictures * _megabytes(architecture), memory_gib)
     _choose_round_length(draft, samples, size, _FEWEST_STEPS)
-    reason = f"about {_EPOCHS} passes over the cases, which a pretrained network needs at most"
+    reason = f"about {_EPOCHS} epochs, the most that a pretrained network needs"
     draft.choose("rounds.count", max(10, _EPOCHS // (draft.get("training.localEpochs") or 1)), reason)
 
     _choose_optimizer(draft, 5e-5, decay=0.05)
-    draft.choose("training.warmupSteps", 3, "the optimiser starts each round without history")
+    draft.choose("training.warmupSteps", 3, "the optimiser state is reset in every round")
     if draft.get("training.amp") is not False:
         draft.choose("training.cpuAmp", True, "faster on a CPU that has bfloat16 instructions")
     _choose_augmentation(draft, _AUGMENTATION)
@@ -334,9 +354,9 @@ def _fitting_cases(megabytes_per_case: float, memory_gib: float) -> int:
 def _choose_batch_size(draft: Draft, megabytes_per_case: float, memory_gib: float) -> int:
     fitting = _fitting_cases(megabytes_per_case, memory_gib)
     if fitting < 1 and draft.get("training.batchSize") is None:
-        raise ConfigurationError("no case fits the memory; raise model.auto.memory, or lower training.patch")
+        raise ConfigurationError("not even one case fits in memory; raise model.auto.memory, or lower training.patch")
     wanted = 16 if len(draft.get("training.patch")) == 2 else 4
-    reason = f"up to {wanted} cases, as far as they fit the memory"
+    reason = f"as many cases as fit in memory, up to {wanted}"
     return draft.choose("training.batchSize", min(wanted, fitting), reason)
 
 
@@ -348,7 +368,7 @@ def _choose_equal_steps(draft: Draft, pool: CombinedStatistics, samples: list[in
     epochs = _epochs_for(_FEWEST_WHOLE_BACKBONE_STEPS, epoch_steps)
     targets = [each["name"] for each in draft.get("data.targets")]
     if steps := equalising_steps(pool, targets, [epochs * each for each in epoch_steps]):
-        reason = "the same at every site, because the large sites' classes would otherwise crowd out the others"
+        reason = "the same at every site, so that the classes of the large sites do not dominate"
         draft.choose("training.localSteps", steps, reason)
 
 
@@ -361,20 +381,30 @@ def _choose_round_length(draft: Draft, samples: list[int], batch_size: int, fewe
     if given := draft.get("training.localSteps"):
         return [given] * len(samples)
     epoch_steps = [math.ceil(count / batch_size) for count in samples]
-    reason = "each site works in proportion to its cases, and the models are averaged often"
+    reason = "sites with more cases take more steps, and the models are averaged often"
     epochs = draft.choose("training.localEpochs", _epochs_for(fewest_steps, epoch_steps), reason)
     return [epochs * steps for steps in epoch_steps]
 
 
 def _choose_optimizer(draft: Draft, rate: float, decay: float) -> None:
-    name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
-    draft.choose("training.optimizer.lr", 1e-3 if name == "SGD" else rate, "small steps preserve the pretraining")
-    draft.choose("training.optimizer.weightDecay", decay if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
-    draft.choose("training.optimizer.schedule", "cosine", "small last steps let the sites' models converge")
+    name = draft.choose(
+        "training.optimizer.name", "AdamW", "converges quickly, even though its state is reset in every round"
+    )
+    draft.choose(
+        "training.optimizer.lr",
+        1e-3 if name == "SGD" else rate,
+        "a low learning rate preserves the pretrained features",
+    )
+    draft.choose(
+        "training.optimizer.weightDecay", decay if name in ("AdamW", "Muon") else 3e-5, f"a common default for {name}"
+    )
+    draft.choose("training.optimizer.schedule", "cosine", "a decaying learning rate helps the sites' models converge")
 
 
 def _choose_augmentation(draft: Draft, settings: dict[str, float]) -> None:
-    reason = "fine-tuning overfits without varied pictures; none is mirrored, as a class can mean left or right"
+    reason = (
+        "fine-tuning overfits without augmentation; images are not mirrored, because a class may depend on laterality"
+    )
     draft.choose("training.augmentation", settings, reason)
     for field, value in settings.items():  # completes an augmentation of which the user set a part
         draft.choose(f"training.augmentation.{field}", value, reason)

@@ -64,7 +64,7 @@ def _classes_at_sites(name: str, draft: Draft, pool: CombinedStatistics) -> list
             "choose another column, or give its classes in data.targets"
         )
     if len(found) > MOST_CLASSES:
-        raise ConfigurationError(f"{name} has {len(found)} classes, and a target takes {MOST_CLASSES}; merge some")
+        raise ConfigurationError(f"{name} has {len(found)} classes, but the limit is {MOST_CLASSES}; merge some")
     return list(found.values())
 
 

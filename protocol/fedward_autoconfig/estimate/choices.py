@@ -88,9 +88,9 @@ def _limit_label_check(draft: Draft, sites: Sequence[SiteEstimate]) -> None:
 def _choose_deadline(draft: Draft, sites: Sequence[SiteEstimate], device: str, *, shares_machine: bool) -> None:
     if shares_machine:
         seconds = sum(site.longest_task_s for site in sites)
-        reason = f"ample for the longest round even if all sites share one slow {device}"
+        reason = f"enough time for the longest round, even if all sites share one slow {device}"
     else:
         seconds = max(site.longest_task_s for site in sites)
-        reason = f"ample for the slowest site's longest round, even on a slow {device}"
+        reason = f"enough time for the slowest site's longest round, even on a slow {device}"
     hours = min(math.ceil(_DEADLINE_FACTOR * seconds / 3600), _LONGEST_DEADLINE_HOURS)
     draft.choose("rounds.deadline", f"{hours}h", reason)

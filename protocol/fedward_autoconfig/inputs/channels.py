@@ -72,11 +72,11 @@ def choose_modalities(draft: Draft, pool: CombinedStatistics, *, may_lack: bool 
     """Choose `data.modalities`, and return them in one spelling. With `may_lack`, a site needs only some of them."""
     found = _channels_by_site(pool)
     declared = list(dict.fromkeys(channel for channels in found.values() for channel in channels))
-    reason = "the channels of the sites' datasets"
+    reason = "the channels found in the sites' datasets"
     others = [site for name, site in pool.sites.items() if list(found[name]) != RGB]
     grey = [name for name in declared if name not in RGB]
     if len(grey) == 1 and len(others) < len(found) and all(has_channels(site, RGB) for site in others):
-        declared, reason = grey, "grey pictures; colour would only show the site"
+        declared, reason = grey, "greyscale, because colour would only identify the site"
     is_derived = draft.get("data.modalities") is None
     modalities = draft.choose("data.modalities", declared, reason)
     wanted = [channel_name(name) for name in modalities]
@@ -90,9 +90,9 @@ def choose_modalities(draft: Draft, pool: CombinedStatistics, *, may_lack: bool 
         if not fits(pool.sites[site], wanted):
             missing = [name for name in wanted if name not in channels]
             raise ConfigurationError(
-                f"{site} has no channel {show_names(missing)}, only {show_names(channels)}; name the channels alike in "
-                "each dataset.json, or set data.modalities to those that all sites have"
-                + (". If it has no such scans, list the channel in its dataset.json all the same" if may_lack else "")
+                f"{site} has no channel {show_names(missing)}, only {show_names(channels)}; use the same channel "
+                "names in each dataset.json, or set data.modalities to those that all sites have"
+                + (". If the site has no such scans, list the channel in its dataset.json anyway" if may_lack else "")
             )
     return wanted
 
@@ -129,7 +129,9 @@ def _choose_robust_scaling(draft: Draft) -> None:
     """Turn on `training.robustScaling` if scans are scaled by themselves. An evaluation keeps its model's setting."""
     is_standardised = any(each["method"] != "window" for each in draft.get("training.normalization") or ())
     if is_standardised and not draft.only_evaluates and draft.can_use(Capability.ROBUST_SCALING):
-        draft.choose("training.robustScaling", True, "padding or a few extreme voxels would flatten a scan's contrast")
+        draft.choose(
+            "training.robustScaling", True, "padding or a few extreme voxels would otherwise flatten a scan's contrast"
+        )
 
 
 def _choose_dropout(draft: Draft, pool: CombinedStatistics, wanted: Sequence[str]) -> None:
@@ -148,7 +150,11 @@ def _choose_dropout(draft: Draft, pool: CombinedStatistics, wanted: Sequence[str
     if draft.get("training.channelDropout"):
         draft.explain("data.modalities", found)
     elif obstacle is None:
-        draft.choose("training.channelDropout", _CHANNEL_DROPOUT, f"{found}, so the model learns to do without any one")
+        draft.choose(
+            "training.channelDropout",
+            _CHANNEL_DROPOUT,
+            f"{found}, so the model is trained to cope with any one channel missing",
+        )
     elif are_shared(wanted, pool.sites.values()):
         draft.explain("data.modalities", f"{found}, and they are left out because {obstacle.cause}")
     else:
@@ -165,15 +171,15 @@ def _normalization(
     uncalibrated = [site for site, each in channel.items() if not each.hounsfield]
     if not uncalibrated and draft.is_private:
         fixed = Normalization(method="window").model_dump()
-        return fixed, "Hounsfield units, in a fixed window because ε does not cover measured intensities"
+        return fixed, "Hounsfield units, clipped to a fixed window because ε does not cover intensity statistics"
     if not uncalibrated:
-        return _window(pool, channel), "Hounsfield units at every site, in the range of the labelled regions"
-    reason = "no calibrated unit"
+        return _window(pool, channel), "Hounsfield units at every site, clipped to the foreground's intensity range"
+    reason = "the intensities are not calibrated"
     if len(uncalibrated) < len(channel):
         reason = f"not in Hounsfield units at {show_names(uncalibrated)}"
     if pool.is_masked:
-        return {"method": "nonzero"}, f"{reason}, so each scan is scaled by itself, without its empty background"
-    return {"method": "zscore"}, f"{reason}, so each scan is scaled by itself"
+        return {"method": "nonzero"}, f"{reason}, so each scan is normalised separately, ignoring its empty background"
+    return {"method": "zscore"}, f"{reason}, so each scan is normalised separately"
 
 
 def _window(pool: CombinedStatistics, channel: Mapping[str, ChannelStatistics]) -> dict[str, Any]:

@@ -69,14 +69,16 @@ def combine_statistics(statistics: Mapping[str, Statistics]) -> CombinedStatisti
 
 def _check(sites: Mapping[str, Statistics]) -> None:
     if not sites:
-        raise ConfigurationError("no site has shared statistics; ask the sites to, or replace model.auto by settings")
+        raise ConfigurationError(
+            "no site has shared statistics; ask the sites to share them, or replace model.auto with explicit settings"
+        )
     for name, site in sites.items():
         if not (site.cases and site.patients):
             raise ConfigurationError(f"{name} has no usable case; run `fedward data check` there, or leave it out")
         sizes = (site.spacing, site.fine_spacing, site.coarse_spacing, site.extent)
         is_plausible = all(1e-9 <= length <= 1e9 for size in sizes for length in size)
         if len(set(map(len, sizes))) > 1 or not is_plausible:
-            raise ConfigurationError(f"{name} reports impossible sizes of scans; run `fedward data check` there")
+            raise ConfigurationError(f"{name} reports impossible scan sizes; run `fedward data check` there")
     flat = [name for name, site in sites.items() if len(site.spacing) == 2]
     solid = [name for name in sites if name not in flat]
     if flat and solid:

@@ -75,13 +75,15 @@ def choose_geometry(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     elif draft.is_quick:
         most_voxels = _QUICK_CROPS_PER_SCAN * math.prod(patch_at(spacing))
         if math.prod(pool.shape(spacing)) > 1.5 * most_voxels:  # a smaller gain is not worth the blur
-            reason = f"coarser than the median {show_size(spacing)}, so that a small patch shows enough of a scan"
+            reason = f"coarser than the median {show_size(spacing)}, so that a small patch has enough context"
             spacing = _coarsen(pool, spacing, most_voxels)
     spacing = choose_spacing(draft, spacing, reason)
 
     shape = pool.shape(spacing)
-    budget = "a short training on a CPU" if draft.is_quick else f"{memory_gib:g} GiB"
-    reason = f"as much of a cropped, resampled scan (about {show_size(shape)} voxels) as fits the network and {budget}"
+    budget = "a short training run on a CPU" if draft.is_quick else f"{memory_gib:g} GiB"
+    reason = (
+        f"the largest part of a preprocessed scan (about {show_size(shape)} voxels) that fits the network and {budget}"
+    )
     patch = tuple(draft.choose("training.patch", patch_at(spacing), reason))
     topology = choose_network(draft, patch, spacing)
 
@@ -135,14 +137,14 @@ def feature_capacity(draft: Draft, memory_gib: float, dimensions: int) -> float:
 
 def _native_spacing(pool: CombinedStatistics) -> tuple[list[float], str]:
     spacing = list(pool.spacing)
-    reason = "the median of the sites' scans"
+    reason = "the median spacing of the sites' scans"
     *plane, across = sorted(range(pool.dimensions), key=lambda axis: spacing[axis])
     shape = pool.shape(spacing)
     are_thick = all(spacing[across] > _THICK * spacing[axis] for axis in plane)
     are_few = all(_THICK * shape[across] < shape[axis] for axis in plane)
     if pool.dimensions == 3 and are_thick and are_few:
         spacing[across] = max(pool.fine_spacing[across], spacing[plane[-1]])
-        reason += "; across the thick slices the 10th percentile, so that few scans lose slices"
+        reason += "; between thick slices, the 10th percentile is used so that few scans lose slices"
     return [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in spacing], reason
 
 
@@ -175,8 +177,8 @@ def _largest_patch(
             break
     if fitting is None:
         raise ConfigurationError(
-            f"no patch for this network fits the memory in batches of {crops}; raise model.auto.memory, or lower "
-            "training.batchSize"
+            f"no patch for this network fits in memory with a batch size of {crops}; raise model.auto.memory, or "
+            "lower training.batchSize"
         )
     return fitting
 
@@ -216,12 +218,15 @@ def _batch_size(draft: Draft, pool: CombinedStatistics, fitting: float, availabl
     if draft.is_private:
         patients = min(site.patients for site in pool.sites.values())
         size = max(_SMALLEST_BATCH, min(patients // 5, 16 if draft.is_quick else 64))
-        return size, "larger batches dilute the noise; up to a fifth of the smallest site's patients"
+        return (
+            size,
+            "larger batches reduce the effect of privacy noise; limited to a fifth of the smallest site's patients",
+        )
     if fitting < 1:
-        return 1, "even one crop of this patch may not fit the memory"
+        return 1, "even one patch of this size may not fit in memory"
     if fitting < _SMALLEST_BATCH:
-        return 1, "two crops of this patch do not fit the memory"
+        return 1, "two patches of this size do not fit in memory"
     if draft.is_quick:
-        return _SMALLEST_BATCH, "small batches give the most steps for the arithmetic"
+        return _SMALLEST_BATCH, "small batches give the most steps for the compute budget"
     size = max(_SMALLEST_BATCH, min(math.floor(fitting), round(available / 20), _LARGEST_BATCH))
-    return size, "as many crops as fit the memory, up to a twentieth of all data"
+    return size, "as many patches as fit in memory, up to 5% of all data"

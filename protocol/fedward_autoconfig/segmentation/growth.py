@@ -26,7 +26,7 @@ def add_new_labels(draft: Draft, earlier: Regions | None, sites: Sequence[Statis
     if not new:
         return False
     added = {name: [label.name] for name, label in zip(name_regions(new, beside=earlier), new, strict=True)}
-    reason = f"those of model.initial, and {show_names(added)}, which the sites have drawn too"
+    reason = f"the regions of model.initial plus {show_names(added)}, which the sites have also annotated"
     draft.choose("data.regions", {**earlier, **added}, reason)
     return True
 
@@ -63,11 +63,12 @@ def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
     if left_out := _labels_outside(regions, sites):
         yield Advice(
             f"the data have labels that this job does not learn: {show_names(label.name for label in left_out)}",
-            'to learn one, add it to data.regions; a site that has not drawn it lists it as "undrawn" in dataset.json',
+            'to learn one, add it to data.regions; a site that has not annotated it must list it as "undrawn" in '
+            "dataset.json",
         )
     undrawn = set.intersection(*({label_name(each.name) for each in site.labels if not each.drawn} for site in sites))
     if unseen := [name for name, labels in regions.items() if undrawn.intersection(map(label_name, labels))]:
-        yield f"no site has drawn {show_names(unseen)}, so the model can forget it and no score would show that"
+        yield f"no site has annotated {show_names(unseen)}, so the model may forget it without any score showing this"
 
 
 def _labels_outside(regions: Regions, sites: Sequence[Statistics]) -> list[LabelStatistics]:

@@ -85,11 +85,14 @@ class LargeStudy:
             compared = max(_FEWEST_COMPARED, int(affordable / validated))
             if draft.get("evaluation.early"):
                 compared -= 1
-            reason = f"as often as scoring stays a small part of the work, and about {_FEWEST_COMPARED} times or more"
+            reason = (
+                f"spaced so that validation takes a small share of the time, but runs about {_FEWEST_COMPARED} times "
+                "or more"
+            )
             every = draft.choose("evaluation.every", max(1, math.ceil(rounds / compared)), reason)
             compared = math.ceil(rounds / every)
         elif obstacle := draft.capabilities.obstacle_to(Capability.VALIDATION_SAMPLE):
-            draft.explain("rounds.count", f"no sample shortens the scoring, because {obstacle.cause}")
+            draft.explain("rounds.count", f"validation cannot be shortened by sampling cases, because {obstacle.cause}")
         self._samples.choose_label_check((allowed - compared * validated * self._case_work) / self._check_work)
 
     def _fewest_validated(self) -> int:
@@ -116,9 +119,9 @@ def short_training_warning(plan: Plan, sites: Sequence[Statistics]) -> Iterator[
     passes = plan.rounds.count * trained / needed
     if passes < _FEWEST_PASSES:
         yield Advice(
-            f"this training is too short for {sum(site.cases for site in sites):,} cases: its crops cover the scans "
-            f"about {passes:.2g} times, so take its model for a first look only",
-            "use the effort full on GPUs, or add rounds",
+            f"this training is too short for {sum(site.cases for site in sites):,} cases: its patches cover the "
+            f"scans about {passes:.2g} times, so treat the model as preliminary",
+            "use full effort on GPUs, or add rounds",
         )
 
 

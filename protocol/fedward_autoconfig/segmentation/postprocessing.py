@@ -22,7 +22,10 @@ def choose_postprocessing(draft: Draft, pool: CombinedStatistics) -> None:
         return
     regions = draft.get("data.regions") or {}
     if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:
-        reason = "one piece in every case of every site; smaller pieces are dropped if validation shows a gain"
+        reason = (
+            "a single connected component in every case at every site; smaller components are removed if that "
+            "improves validation"
+        )
         draft.choose("training.largestComponent", single, reason)
 
 

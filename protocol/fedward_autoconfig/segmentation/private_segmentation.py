@@ -66,7 +66,10 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
 
     The job's channels and regions must already be chosen.
     """
-    reason = "every trained parameter receives noise, so only a linear head on frozen features trains and travels"
+    reason = (
+        "privacy noise is added to every trained parameter, so only a linear head on frozen features is trained and "
+        "exchanged"
+    )
     draft.choose("model.network.name", DEFAULT_PROBE.name, reason)
     if unused := [field for field in FIELDS_OF_STEPS if draft.get(field)]:
         cause = f"a {DEFAULT_PROBE.name} takes one plain step on all patients in a round"
@@ -74,7 +77,7 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     weights = draft.network.required_weights
     draft.choose("model.network.pretrained", weights.name, weights.credit())
     if draft.can_use(Capability.GUIDED_OUTLINES) and draft.get("model.initial") is None:
-        draft.choose("model.network.args.guided", True, "smoothing within the scan's edges sharpens the outlines")
+        draft.choose("model.network.args.guided", True, "edge-aware smoothing sharpens the predicted boundaries")
     draft.keep("training.batchSize")
     with draft.at_effort(effort="quick"):  # the backbone's features are best for crops of that size
         choose_slices(draft, pool, outputs, memory_gib)
@@ -87,16 +90,20 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     _note_clipping(draft, samples, rounds, outputs * math.ceil(channels / COLOURS) * _TOKEN_FEATURES)
     choose_secure_sum(draft, samples)
     choose_score_noise(draft, SEGMENTATION, max(samples))
-    draft.choose("evaluation.every", rounds, "an evaluation takes longer than all steps together")
+    draft.choose(
+        "evaluation.every",
+        rounds,
+        "only at the end, because one evaluation takes longer than all training steps together",
+    )
 
 
 def unscored_warning(plan: Plan) -> Iterator[str]:
     """Yield a warning if a job holds out no patient on whom its model could be scored."""
     if not (plan.data.validation_fraction or plan.test_sites):
         yield Advice(
-            "all patients train, except those whom a dataset holds out, so the job may end without any score that "
-            "shows whether the model is of use",
-            "that takes test patients: set data.testFraction (--test-fraction) or evaluation.externalSites",
+            "the job may end without any score, because it trains on all patients except those that a dataset itself "
+            "holds out",
+            "add test patients with data.testFraction (--test-fraction) or evaluation.externalSites",
         )
 
 
@@ -113,7 +120,7 @@ def _choose_validation(draft: Draft, pool: CombinedStatistics) -> None:
     if is_needed or draft.only_evaluates or not draft.can_use(Capability.NO_VALIDATION):
         return
     if _is_noisy(draft, draft.training_samples(pool.sites.values())):
-        reason = "a validation would choose nothing, and more training patients lower the noise"
+        reason = "there is no checkpoint to select, and more training patients reduce the effect of privacy noise"
         draft.choose("data.validationFraction", 0, reason)
 
 
@@ -125,27 +132,29 @@ def _choose_weights(draft: Draft, samples: list[int]) -> None:
         return
     needed = Capability.SECURE_WEIGHT_EXPONENT if draft.get("aggregation.secure") else Capability.WEIGHT_EXPONENT
     if obstacle := draft.capabilities.obstacle_to(needed):
-        draft.note_loss("aggregation.algorithm", "more weight for the less noisy, large sites", obstacle.cause)
+        draft.note_loss(
+            "aggregation.algorithm", "extra weight for large sites, whose updates are less noisy", obstacle.cause
+        )
     else:
-        reason = "the mean over a large site's patients has less noise than that of a small one"
+        reason = "large sites get extra weight, because their updates are less noisy"
         draft.choose("aggregation.weightExponent", _WEIGHT_EXPONENT, reason)
 
 
 def _choose_steps(draft: Draft, samples: list[int]) -> int:
     """Choose the loss, rounds, server momentum and learning rate of a DINOv2Probe; return the number of rounds."""
-    draft.choose("training.loss", "DiceCE", "the length of the steps was chosen with this loss")
-    rounds = max(1, draft.choose("rounds.count", _ROUNDS, "each is one step on all patients"))
-    reason = "momentum averages the noise of several rounds"
+    draft.choose("training.loss", "DiceCE", "the learning rate was tuned for this loss")
+    rounds = max(1, draft.choose("rounds.count", _ROUNDS, "each round is one gradient step on all patients"))
+    reason = "momentum averages out the privacy noise over several rounds"
     momentum = 0.0
     if draft.choose("aggregation.algorithm", "FedAvgM", reason) == "FedAvgM":
         momentum = draft.choose("aggregation.serverMomentum", _MOMENTUM, reason)
     if draft.get("aggregation.algorithm") not in ROBUST_RULES:
         _choose_weights(draft, samples)
-    rate, reason = _LARGEST_RATE, "larger steps would oscillate"
+    rate, reason = _LARGEST_RATE, "a higher learning rate would make training oscillate"
     if draft.is_private:
         allowed = _DISTANCE * signal_to_noise(draft, samples, rounds) * (1 - momentum) / rounds
         if allowed < rate:
-            rate, reason = allowed, f"the head moves as far as the noise on about {sum(samples):,} patients allows"
+            rate, reason = allowed, f"as high as the privacy noise allows with about {sum(samples):,} patients"
     bound = draft.get("training.differentialPrivacy.maxGradNorm") or 1
     rate = float(f"{min(rate / bound, 10):.2g}")
     if _TOO_SLOW * draft.choose("training.optimizer.lr", rate, reason) <= rate:
@@ -169,7 +178,7 @@ def _note_clipping(draft: Draft, samples: list[int], rounds: int, parameters: in
     kept = fmean([min(1, min(bounds) / length) for length in lengths], weights)
     if kept < _LEAST_KEPT_STEP:
         cause = (
-            f"privacy noise gives the updates a length of up to about {math.ceil(max(lengths))}, "
-            f"and the maxNorm of the filter normClip is only {min(bounds):g}"
+            f"privacy noise gives the updates a norm of up to about {math.ceil(max(lengths))}, and the maxNorm of the "
+            f"filter normClip is only {min(bounds):g}"
         )
         draft.note_loss("model.network.name", f"about {100 * (1 - kept):.0f} % of each step", cause)

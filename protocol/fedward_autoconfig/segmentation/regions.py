@@ -39,7 +39,9 @@ def choose_regions(draft: Draft, pool: CombinedStatistics, *, nests_tumours: boo
         values = _brats_values(pool)
         share_labels = True
     else:
-        regions = regions or draft.choose("data.regions", _declared(pool), "one for each label that a site has drawn")
+        regions = regions or draft.choose(
+            "data.regions", _declared(pool), "one region for each label that any site has annotated"
+        )
         _check_labels(regions, pool)
         _check_drawn(regions, pool)
         values = _painted_values(regions, pool)
@@ -48,18 +50,20 @@ def choose_regions(draft: Draft, pool: CombinedStatistics, *, nests_tumours: boo
     painted: list[dict[str, Any]] = [{"region": region, "value": value} for region, value in values.items()]
     painted = draft.choose("data.labelValues", painted, f"as in the label maps of {next(iter(pool.sites))}")
     if regions is None and is_nested:
-        draft.explain("data.labelValues", "its labels are those of BraTS, which form nested regions")
+        draft.explain("data.labelValues", "these are the BraTS labels, which form nested regions")
     if unknown := [each["region"] for each in painted if each["region"] not in values]:
         raise ConfigurationError(f"data.labelValues names {show_names(unknown)}; the regions are {show_names(values)}")
 
     labels_overlap = len(values) > 1 and any(site.overlapping for site in pool.sites.values())
     if share_labels or labels_overlap:
-        activation = draft.choose("training.activation", "sigmoid", "a voxel can lie in several regions")
+        activation = draft.choose("training.activation", "sigmoid", "a voxel can belong to several regions")
     else:
-        activation = draft.choose("training.activation", "softmax", "the regions exclude each other")
+        activation = draft.choose("training.activation", "softmax", "the regions are mutually exclusive")
     if share_labels and activation == "softmax":
         raise ConfigurationError("the regions overlap, which softmax cannot predict; remove training.activation")
-    draft.choose("training.loss", "DiceCE", "Dice weighs small regions, and cross-entropy keeps training stable")
+    draft.choose(
+        "training.loss", "DiceCE", "Dice loss gives weight to small regions, and cross-entropy keeps training stable"
+    )
 
     metrics = needed_metrics(len(values))
     if metrics > MOST_METRICS:
@@ -87,7 +91,7 @@ def _declared(pool: CombinedStatistics) -> Regions:
     drawn = {label.name for site in pool.sites.values() for label in site.labels if label.drawn}
     drawn.discard("ignore")
     if not drawn:
-        raise ConfigurationError('no site has drawn a label; list them under "labels" in dataset.json')
+        raise ConfigurationError('no site has annotated a label; list the labels under "labels" in dataset.json')
     _check_labels({"all": sorted(drawn)}, pool)
     labels = _find(sorted(drawn), pool.largest_site)
     everywhere = set.intersection(*({label.name for label in site.labels} for site in pool.sites.values()))
@@ -163,9 +167,9 @@ def _check_labels(regions: Regions, pool: CombinedStatistics) -> None:
         known = set(map(label_name, declared))
         if missing := [name for name, spelling in wanted.items() if spelling not in known]:
             raise ConfigurationError(
-                f"{site} has no label {show_names(missing)}, only {show_names(declared)}; name the labels alike in "
-                "each dataset.json, declare there those that a site has not drawn, or set data.regions to labels that "
-                "all sites have"
+                f"{site} has no label {show_names(missing)}, only {show_names(declared)}; use the same label names in "
+                "each dataset.json, also declare the labels that a site has not annotated, or set data.regions to "
+                "labels that all sites have"
             )
 
 

@@ -86,7 +86,7 @@ def state_ceilings(draft: Draft, pool: CombinedStatistics) -> None:
     grid = Grid(size=size) if resizes else Grid(draft.get("training.spacing"), slice_axis=across)
     found = ceilings(draft.get("data.regions"), pool.sites.values(), grid)
     if found and any(grid.coarsening(site) > 1 for site in pool.sites.values()):
-        text = f"the true masks keep a Dice of about {', '.join(_shown(found))}"
+        text = f"the resampled ground truth has a Dice of about {', '.join(_shown(found))} against the original"
         draft.explain("training.resize" if resizes else "training.spacing", text)
 
 
@@ -99,12 +99,15 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
     low = {name: ceiling for name, ceiling in found.items() if round(ceiling, 2) < _LEAST_CEILING}
     if not low:
         return None
-    loss = f"at this resolution even the true masks keep only a Dice of about {show_names(_shown(low))}"
+    loss = (
+        "this resolution is too coarse: after resampling, even the ground truth reaches a Dice of only about "
+        f"{show_names(_shown(low))}"
+    )
     if LONGEST_SIDE in (training.resized_shape or ()):
-        return Advice(loss, "export the pictures at one scale, and set training.resize to false")
+        return Advice(loss, "export the images at one scale, and set training.resize to false")
     size = "training.pictureSize" if training.picture_size else "training.patch"
     remedy = f"a larger {size}" if training.resize else "a finer training.spacing"
-    return Advice(loss, f"set {remedy}, or let the effort full choose it on GPUs")
+    return Advice(loss, f"set {remedy}, or use full effort on GPUs, which chooses it for you")
 
 
 def _shown(found: Mapping[str, float]) -> list[str]:

@@ -46,7 +46,7 @@ def configure_segmentation(draft: Draft, pool: CombinedStatistics, memory_gib: f
         geometry = choose_slices(draft, pool, outputs, memory_gib)
     else:
         if not recipe.network.fits_stages:
-            draft.choose("model.network.name", recipe.network.name, "this network takes the job's arguments")
+            draft.choose("model.network.name", recipe.network.name, "this network accepts the arguments set in the job")
         geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
     if recipe.lost:
         field = "model.network" if draft.has_chosen("model.network") else "model.network.name"
@@ -68,7 +68,7 @@ def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
     """Yield the path of each invalid or contradictory field of a segmentation job, with cause and remedy."""
     network = job.model.network
     if network and network.row.task is not SEGMENTATION:
-        yield "model.network.name", f"{network.name} classifies; name the column to predict in data.targets"
+        yield "model.network.name", f"{network.name} is a classifier; name the column to predict in data.targets"
     elif network and DEFAULT_PROBE.fits(network.pretrained) and not network.row.fits(network.pretrained):
         fitting = " and ".join(sorted(network_names(lambda row: row.fits(network.pretrained))))
         yield "model.network.pretrained", f"{network.pretrained} fits only {fitting}, not {network.name}"

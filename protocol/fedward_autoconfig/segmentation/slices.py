@@ -159,9 +159,11 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
 
     shape = _choose_grid(draft, pool, plane)
     size = show_size(shape[axis] for axis in plane)
-    reason = f"as much of a cropped, resampled slice (about {size} pixels) as the effort allows"
+    reason = f"as much of a preprocessed slice (about {size} pixels) as the compute budget allows"
     if draft.get("training.resize") and not draft.get("training.pictureSize"):
-        reason = "each picture is resized to this, which has about the usual proportions and suits the effort"
+        reason = (
+            "each image is resized to this size, which is close to the typical aspect ratio and fits the compute budget"
+        )
     patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
     if any(patch[axis] % _MULTIPLE for axis in plane):
         raise ConfigurationError(f"training.patch must be a multiple of {_MULTIPLE} within a slice; change it")
@@ -171,10 +173,14 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
     pixels = math.prod(patch)
     fitting = int(feature_capacity(draft, memory_gib, dimensions=2) / (pixels * (FEATURES_PER_PIXEL + outputs)))
     if not fitting and draft.get("training.batchSize") is None and draft.has_chosen("training.patch"):
-        raise ConfigurationError("no crop fits the memory; raise model.auto.memory, or set a smaller training.patch")
-    reason = "batch normalisation needs several crops" if fitting >= _BATCH_SIZE else "as many as fit the memory"
+        raise ConfigurationError(
+            "not even one patch fits in memory; raise model.auto.memory, or set a smaller training.patch"
+        )
+    reason = (
+        "batch normalisation needs several patches" if fitting >= _BATCH_SIZE else "as many patches as fit in memory"
+    )
     if not fitting:
-        reason = "even one crop of this patch may not fit the memory"
+        reason = "even one patch of this size may not fit in memory"
     batch_size = draft.choose("training.batchSize", max(1, min(_BATCH_SIZE, fitting)), reason)
     return Geometry(shape, patch, batch_size, outputs, pixels * (slices.work_per_pixel + _WORK_PER_OUTPUT * outputs))
 
@@ -183,7 +189,7 @@ def _choose_grid(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -
     """Choose resizing or a spacing, and return the size that a usual scan then has."""
     suits_resizing = _suits_resizing(draft, pool)
     if suits_resizing and _patch_holds_a_picture(draft, pool):
-        reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
+        reason = "the images have no pixel spacing, so each is resized whole, whatever its resolution"
         draft.choose("training.resize", True, reason)
     elif _needs_one_size(draft, pool):
         _choose_picture_size(draft, pool)
@@ -191,8 +197,8 @@ def _choose_grid(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -
         return tuple(draft.get("training.pictureSize") or ()) or _resized_shape(draft, pool)
     shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
     if suits_resizing and draft.get("training.resize") is None:
-        cause = "their labels might not survive at the size of training.patch, which is cut from them instead"
-        draft.note_loss("training.spacing", "whole pictures", cause)
+        cause = "resizing them to training.patch could erase their labels, so patches are cropped instead"
+        draft.note_loss("training.spacing", "whole images", cause)
     return shape
 
 
@@ -203,7 +209,7 @@ def choose_fitted_windows(draft: Draft, pool: CombinedStatistics) -> None:
     """
     is_suitable = draft.has_slice_network and pool.dimensions == 3 and not draft.only_evaluates
     if is_suitable and draft.can_use(Capability.FIT_WINDOWS):
-        draft.choose("training.fitWindows", True, "scoring skips a blank margin, and computes most pixels only once")
+        draft.choose("training.fitWindows", True, "inference skips blank margins, and computes most pixels only once")
 
 
 def _slice_axis(draft: Draft, pool: CombinedStatistics) -> int | None:
@@ -232,33 +238,37 @@ def _plane(pool: CombinedStatistics, across: int | None) -> list[int]:
 
 def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None) -> BuiltInNetwork:
     is_given = draft.get("model.network.name") is not None
-    reason = "a 2D U-Net on a pretrained encoder learns most from the few pictures of a study"
+    reason = "a 2D U-Net with a pretrained encoder works best on small sets of 2D images"
     if across is not None and _is_thick(pool, across):
         ratio = pool.spacing[across] / max(pool.spacing[axis] for axis in _plane(pool, across))
         reason = (
-            f"typical slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
+            f"the slice spacing is typically {ratio:.2g} times the pixel spacing, so a 2D network segments each slice"
         )
     elif across is not None:
-        reason = "an affordable 3D crop would show too little of a scan, so a 2D network segments one slice at a time"
+        reason = (
+            "a 3D patch within the compute budget would have too little context, so a 2D network segments each slice"
+        )
     if obstacle := draft.capabilities.obstacle_to(DEFAULT_SLICE_NETWORK):
-        reason += f"; no {DEFAULT_SLICE_NETWORK.name} is considered, because {obstacle.cause}"
+        reason += f"; {DEFAULT_SLICE_NETWORK.name} is not an option, because {obstacle.cause}"
     network = network_named(draft.choose("model.network.name", slice_network(draft, pool).name, reason))
     if across is not None:
         draft.choose(
-            "model.network.args.slice_axis", across, "the axis with a clearly larger spacing, or else foot-head"
+            "model.network.args.slice_axis",
+            across,
+            "the axis with a clearly larger spacing, or the foot-head axis if there is none",
         )
     if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
         weights = network.required_weights
-        reason = f"pretraining helps when cases are few, so the encoder starts from {weights.credit()}"
+        reason = f"pretraining helps on small datasets, so the encoder starts from {weights.credit()}"
         draft.choose("model.network.pretrained", weights.name, reason)
     return network
 
 
 def _choose_private_head(draft: Draft) -> None:
-    reason = "every trained parameter receives noise, so only a linear head on the frozen encoder trains"
+    reason = "privacy noise is added to every trained parameter, so only a linear head on the frozen encoder is trained"
     draft.choose("model.network.args.linear", True, reason)
     draft.choose("model.trainable", _HEAD, reason)
-    draft.choose("training.batchSize", _PRIVATE_BATCH_SIZE, "larger batches dilute the noise")
+    draft.choose("training.batchSize", _PRIVATE_BATCH_SIZE, "larger batches reduce the effect of privacy noise")
 
 
 def _suits_resizing(draft: Draft, pool: CombinedStatistics) -> bool:
@@ -309,14 +319,19 @@ def _choose_picture_size(draft: Draft, pool: CombinedStatistics) -> None:
 
     That is the smallest size at which the labels are preserved, within the limits on crops.
     """
-    reason = "by the thickness of their labels, the sites' pictures probably show the same view at different scales"
+    reason = (
+        "the thickness of the labelled structures suggests that the sites' images show the same view at different "
+        "scales"
+    )
     draft.choose("training.resize", True, reason)
     alike = at_one_size(pool)
     whole = math.sqrt(math.prod(alike.extent) / _CROP_PIXELS[draft.effort])
     step = max(_coarsest_step(draft, alike, (0, 1), whole), max(alike.extent) / LONGEST_SIDE)
     if whole > _NOTABLE_RATIO * step:
         size = alike.shape((step, step))
-        draft.choose("training.pictureSize", size, "at the size of a crop, a label would lose too much")
+        draft.choose(
+            "training.pictureSize", size, "a label would lose too much detail if images were shrunk to the patch size"
+        )
 
 
 def _keeps_labels(draft: Draft, site: Statistics, grid: Grid) -> bool:
@@ -352,20 +367,22 @@ def _spacing(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -> tu
     if a thin label needs that.
     """
     spacing = [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in pool.spacing]
-    reason = "the median of the sites' scans"
+    reason = "the median spacing of the sites' scans"
     finest = min(spacing[axis] for axis in plane)
     whole = math.sqrt(math.prod(pool.extent[axis] for axis in plane) / _CROP_PIXELS[draft.effort])
     step = _coarsest_step(draft, pool, plane, whole)
     # A smaller gain is not worth the blur.
     if draft.is_quick and step > _NOTABLE_RATIO * finest:
-        aim = "a crop shows a whole slice" if step == whole else "a crop shows more of a slice"
+        aim = "a patch covers a whole slice" if step == whole else "a patch covers more of a slice"
         reason = f"coarser than the median {show_size(spacing)}, so that {aim}"
         spacing = _within_slices(spacing, plane, step)
     elif finest > _NOTABLE_RATIO * (step := _enlarged_step(draft, pool, finest, whole)):
-        reason = f"finer than the median {show_size(spacing)}, so that the encoder's strides do not skip a thin label"
+        reason = (
+            f"finer than the median {show_size(spacing)}, so that thin structures survive the encoder's downsampling"
+        )
         spacing = [float(f"{step:.3g}") if axis in plane else own for axis, own in enumerate(spacing)]
     if pool.dimensions == 3:
-        reason += "; each scan keeps its own slices"
+        reason += "; resampling is in-plane only"
     return spacing, reason
 
 

@@ -59,26 +59,32 @@ def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> N
 
     `samples` holds each site's number of training cases.
     """
-    reason = "noise would ruin the statistics of batch normalisation, so they keep their first values"
+    reason = "batch normalisation statistics are frozen, because privacy noise would ruin them"
     draft.choose("model.trainable", TRAINED_TENSORS, reason)
     rule: dict[str, Any] = draft.get("privacy.filters")[0]
     if rule.get("clip") is None:
         rule["clip"] = _CLIP
-        draft.record("privacy.filters", [rule], "the clip is about as much as a weight changes in a few steps")
+        draft.record(
+            "privacy.filters", [rule], "the clipping threshold is about the change of a weight over a few steps"
+        )
     clip = rule["clip"]
     keep = rule.get("keep") or SparseVector.model_fields["keep"].default
-    reason = "most values then reach the filter's clip, where its noise hides the least of them"
+    reason = "most values then reach the filter's clipping threshold, where the signal-to-noise ratio is highest"
     draft.choose("training.updateRms", _rounded(_RMS_IN_CLIPS * clip), reason)
-    reason = "every site adds the same noise, which a mean of nearly equal weights reduces most"
+    reason = "every site adds the same amount of noise, so nearly equal site weights average it out best"
     draft.choose("training.weightCap", max(1, median_high(samples)), reason)
 
-    reason = "the updates have a fixed size, so the server sets the length of the steps"
+    reason = "the updates have a fixed size, so the server sets the step size"
     draft.choose("aggregation.algorithm", "FedAvgM", reason)
-    momentum = draft.choose("aggregation.serverMomentum", 0.0, "the weights themselves average the rounds' noise")
+    momentum = draft.choose(
+        "aggregation.serverMomentum", 0.0, "the model weights already average the noise over rounds"
+    )
     step = min(_NOISE / math.sqrt(keep * max(rounds, 1) / len(samples)), _LONGEST_STEP) * (1 - momentum)
-    reason = "longer steps would bury the pretrained weights in noise"
+    reason = "larger steps would drown the pretrained weights in noise"
     draft.choose("aggregation.serverLearningRate", min(_rounded(step / clip), MOST_SERVER_RATE), reason)
-    draft.choose("aggregation.serverSchedule", "polynomial", "small last steps add little noise")
+    draft.choose(
+        "aggregation.serverSchedule", "polynomial", "a decaying learning rate adds little noise in the last rounds"
+    )
 
 
 def small_clip_warning(plan: Plan) -> Iterator[str]:
@@ -115,8 +121,8 @@ def untuned_warning(plan: Plan) -> Iterator[str]:
         remedy = "make svt the only filter of a job without differential privacy"
     else:
         remedy = (
-            f"they need the effort quick, a pretrained {tuned}, no aggregation but FedAvgM, no own image, and "
-            "version 0.6 at all sites"
+            f"they need quick effort, a pretrained {tuned}, no aggregation but FedAvgM, no custom image, and version "
+            "0.6 at all sites"
         )
     yield Advice("the job lacks the settings for the filter svt, so the model will probably learn little", remedy)
 

@@ -83,7 +83,7 @@ class Capability(Enum):
     MOBILENET = replace(_OF_NETWORKS["MobileNetUNet"], subject="a pretrained MobileNetUNet", field=None)
     BLUR = Requirement((0, 4), Provider.BOTH, "blur")
     THRESHOLD = Requirement((0, 4), Provider.BOTH, "a fixed threshold")
-    PICTURE_SIZE = Requirement((0, 4), Provider.BOTH, "a size for pictures", "training.pictureSize")
+    PICTURE_SIZE = Requirement((0, 4), Provider.BOTH, "a fixed image size", "training.pictureSize")
     MUON = Requirement((0, 4), Provider.BOTH, "the optimiser Muon", "training.optimizer.name", lambda it: it == "Muon")
     # A site passes on any argument of a network, but an older trainer would take the stacked outputs for one.
     DEEP_SUPERVISION = Requirement(

@@ -21,8 +21,11 @@ def choose_prediction_checks(draft: Draft) -> None:
         return
     if draft.filters or draft.get("aggregation.algorithm") in RULES_WITHOUT_A_MEAN:
         field = "privacy.filters" if draft.filters else "aggregation.algorithm"
-        draft.choose("training.predictionChecks", False, "the training stays the same")
+        draft.choose("training.predictionChecks", False, "training itself is not affected")
         draft.note_loss("training.predictionChecks", "notes on unusual scans", f"{field} can distort their statistics")
         return
-    reason = f"sites with {FEWEST_PROFILED_PATIENTS} or more training patients add statistics to note unusual scans"
+    reason = (
+        f"sites with {FEWEST_PROFILED_PATIENTS} or more training patients contribute statistics, which flag unusual "
+        "scans at inference"
+    )
     draft.choose("training.predictionChecks", True, reason)

@@ -50,7 +50,7 @@ def choose_secure_sum(draft: Draft, samples: Sequence[int]) -> None:
     if draft.get("training.differentialPrivacy.sharedNoise") is not None:
         draft.choose("aggregation.secure", True, "shared noise protects only the sum of the updates")
     if draft.get("aggregation.secure"):
-        reason = "every site counts with all its cases, also if they become more"
+        reason = "high enough to weight every site by all of its cases, even if its dataset grows"
         # The rounding of the sum grows with the weight that the cap allows, so an exponent must not raise it.
         exponent = max(1, draft.get("aggregation.weightExponent") or 1)
         least = round(_LEAST_WEIGHT_CAP ** (1 / exponent))

@@ -14,7 +14,7 @@ from fedward_protocol.plan.evaluation import FEWEST_CHECKED_CASES
 def choose_early_validation(draft: Draft) -> None:
     """Let a long training validate its first model, because the next validation may be hours away."""
     if not draft.is_quick and _compares_exact_scores(draft) and draft.can_use(Capability.EARLY_VALIDATION):
-        draft.choose("evaluation.early", True, "a first score shows early whether the model learns")
+        draft.choose("evaluation.early", True, "an early validation shows whether the model is learning")
 
 
 def _compares_exact_scores(draft: Draft) -> bool:
@@ -55,8 +55,8 @@ class Samples:
         fraction = max([self.least_fraction(fewest), *fitting])
         if self.can_validate and self.validated(fraction) < self.validated(1):
             reason = (
-                f"the rounds are compared on about {self.validated(fraction):,.0f} of {self.validated(1):,.0f} "
-                "validation cases; the delivered model is scored on all"
+                f"checkpoints are compared on about {self.validated(fraction):,.0f} of {self.validated(1):,.0f} "
+                "validation cases; the final model is evaluated on all of them"
             )
             self.draft.choose("evaluation.sampleFraction", fraction, reason)
         return self.validated(self.draft.get("evaluation.sampleFraction") or 1)
@@ -70,5 +70,5 @@ class Samples:
         most = fewest
         while self.checked(2 * most) <= affordable:
             most *= 2
-        reason = f"only about {self.checked(most):,} of {self.pool.cases:,} cases get their labels checked"
+        reason = f"labels are checked for only about {self.checked(most):,} of {self.pool.cases:,} cases"
         draft.choose("evaluation.labelCheckCases", most, reason)

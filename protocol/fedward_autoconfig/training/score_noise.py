@@ -29,12 +29,12 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
         if private.target_epsilon is None:
             epsilon = math.floor(100 * epsilon) / 100
         noise = ScoreNoise(epsilon=min(max(epsilon, SCORE_EPSILONS[0]), SCORE_EPSILONS[1]), delta=delta)
-        reason = "held-out patients do not train, so the ε of training can cover their scores too"
+        reason = "held-out patients are not used for training, so the same ε can also cover their scores"
         draft.choose("evaluation.noise", noise.model_dump(), reason)
     if draft.get("evaluation.noise") is not None and draft.get("rounds.patience") is None:
-        reason = "each further validation would add noise to all of them"
+        reason = "each extra validation would make all validation scores noisier"
         if draft.get("data.validationFraction") == 0:
-            reason = "the job draws no validation patients, so it compares no rounds"
+            reason = "the job holds out no validation patients, so it does not compare checkpoints"
         draft.choose("evaluation.every", max(1, draft.get("rounds.count")), reason)
 
 
@@ -55,7 +55,9 @@ def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
         remedy = f"set evaluation.metric to {task.default_metric}"
     if not causes:
         return None
-    statement = f"the scores leave without noise, so the job's ε does not cover them, because {', and '.join(causes)}"
+    statement = (
+        f"the scores leave the sites without noise, so the job's ε does not cover them, because {', and '.join(causes)}"
+    )
     return Advice(statement, remedy)
 
 

@@ -15,7 +15,10 @@ from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
 from fedward_protocol.text import listed, per_axis
 
-RESAMPLE = "With model.auto there is nothing to do, because it resamples all scans. Otherwise set training.spacing."
+RESAMPLE = (
+    "No action is needed with automatic configuration (model.auto), which resamples all scans. Otherwise set "
+    "training.spacing."
+)
 """The remedy for spacings that differ."""
 SPACING_RATIO = 1.5
 """Spacings that differ by more than this factor along an axis show anatomy at different scales."""
@@ -116,9 +119,10 @@ def _grids(sites: _Sites) -> Iterator[Difference]:
         return
     if in_pixels := [site for site, each in sites.items() if each.is_in_pixels]:
         message = (
-            f"the pictures at {listed(in_pixels)} have no spacing, so they cannot be resampled to the others' scale"
+            f"the images at {listed(in_pixels)} have no pixel spacing, so they cannot be resampled to match the other "
+            "sites"
         )
-        remedy = "Set training.resize to true, so that every picture is shown whole, or export them with their spacing."
+        remedy = "Set training.resize to true to resize each whole image, or export the images with their spacing."
         yield Difference(NoticeCode.UNITS_DIFFER, tuple(sites), message, remedy)
     else:
         spacings = {site: f"{per_axis(each.spacing)} mm" for site, each in sites.items()}
@@ -135,8 +139,9 @@ def _channels(sites: _Sites) -> Iterator[Difference]:
     if lacking:
         names = {site: " + ".join(sorted(channel.name for channel in each.channels)) for site, each in sites.items()}
         remedy = (
-            "Give equal channels one name in dataset.json. If a site has no such scans, an automatic segmentation job "
-            "trains with what there is; for other jobs, set data.modalities to those that all sites have."
+            "Use the same name for the same channel in every dataset.json. If a site lacks a channel, an "
+            "automatically configured segmentation job trains on the available ones. For other jobs, set "
+            "data.modalities to the channels that all sites have."
         )
         yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
     for name, found in channels.items():
@@ -149,14 +154,14 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[
     if not calibrated:
         return
     if others := tuple(site for site in sites if site not in calibrated):
-        message = f"channel {name} holds Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
+        message = f"channel {name} is in Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
         remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
         yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
     darkest = min(calibrated.values(), key=lambda channel: channel.mean)
     brightest = max(calibrated.values(), key=lambda channel: channel.mean)
     if brightest.mean - darkest.mean > max(_CONTRAST, darkest.std + brightest.std):
         means = {site: f"{channel.mean:.0f} HU" for site, channel in calibrated.items()}
-        message = f"the mean of channel {name} within the labels is {_by_site(means)}"
+        message = f"the mean foreground intensity of channel {name} is {_by_site(means)}"
         remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
         yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
 
@@ -173,8 +178,9 @@ def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
     for names, lacking in missing.items():
         message = f"labels of other sites are not declared at {listed(lacking)}: {listed(names)}"
         remedy = (
-            'Give the same names under "labels" in each site\'s dataset.json. A site that has not drawn a label also '
-            'lists it under "undrawn". To learn only the common labels, name them in the job\'s data.regions.'
+            'Use the same names under "labels" in each site\'s dataset.json. A site that has not annotated a label '
+            'must also list it under "undrawn". To learn only the common labels, name them in the job\'s '
+            "data.regions."
         )
         yield Difference(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
 
@@ -205,15 +211,16 @@ def _label_use(labels: _Labels) -> Iterator[Difference]:
             for site in without:
                 unused[site].append(_name(label))
     for site, names in sorted(unused.items()):
-        message = f"labels that other sites have drawn occur in no case at {site}: {listed(names)}"
+        message = f"labels that other sites have annotated do not occur in any case at {site}: {listed(names)}"
         remedy = (
-            'If its scans show them, list them under "undrawn" in its dataset.json, or the model learns to miss them.'
+            'If these structures are visible but not annotated there, list them under "undrawn" in that site\'s '
+            "dataset.json. Otherwise the model learns to miss them."
         )
         yield Difference(NoticeCode.LABEL_USE_DIFFERS, (site,), message, remedy)
 
 
 def _overlap(sites: _Sites) -> Iterator[Difference]:
-    kinds = {site: "can overlap" if each.overlapping else "exclude each other" for site, each in sites.items()}
+    kinds = {site: "can overlap" if each.overlapping else "are mutually exclusive" for site, each in sites.items()}
     if len(set(kinds.values())) > 1:
         remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
         yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
@@ -229,7 +236,7 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
     if lacking := tuple(site for site in sites if counts[site].keys() != names.keys()):
         held = {site: listed((names[key] for key in keys), separator=" + ") or "none" for site, keys in counts.items()}
         message = f'the classes of "{target}" are {_by_site(held)}'
-        remedy = "A site may lack a class, or have too few patients to name it."
+        remedy = "A site may lack a class, or have too few patients in it to share its name."
         # Two names that one site uses side by side do not mean the same.
         apart = [
             f"{names[one]} and {names[other]}"
@@ -248,8 +255,8 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
             percentages = {site: f"{100 * cases / total:.0f} %" for site, (cases, total) in shares.items()}
             message = f'the share of {names[key]} in "{target}" is {_by_site(percentages)}'
             remedy = (
-                "Check that the sites define the classes alike. A model can learn to recognise the site instead, "
-                "so judge it by the scores of each site."
+                "Check that the sites define the classes the same way. A model can learn to recognise the site "
+                "instead of the class, so judge it by its per-site scores."
             )
             yield Difference(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy, needs_action=False)
 

@@ -199,7 +199,7 @@ def test_weights_of_unknown_preparation_or_without_their_local_layers_get_a_warn
     _, (unknown,) = planned(VOLUMES, model={"initial": {"job": "gone"}})
     _, (incomplete,) = planned(VOLUMES, trained(VOLUMES, model={"local": ["output_block.*"]}), rounds=SCORES)
 
-    assert unknown.startswith("nothing records how model.initial prepares its scans")
+    assert unknown.startswith("the preprocessing of model.initial is unknown")
     assert incomplete.startswith("model.initial lacks the trained values of output_block.*")
 
 
@@ -215,7 +215,7 @@ def test_a_site_of_0_3_may_score_a_model_with_deep_supervision_but_not_train_it(
 
 
 def test_the_hub_refuses_an_external_site_that_trained_the_earlier_model():
-    with pytest.raises(UnresolvableError, match="externalSites: the patients of north trained"):
+    with pytest.raises(UnresolvableError, match=r"externalSites: model\.initial was trained on patients of north"):
         planned(VOLUMES, trained(VOLUMES), rounds=SCORES, evaluation={"externalSites": ["north"]})
 
 

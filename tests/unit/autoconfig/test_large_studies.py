@@ -76,7 +76,7 @@ def test_an_older_site_gets_a_plan_that_it_can_read():
     older = Capabilities.of_sites(["0.7.0", "0.8.0"])
     chosen = configure(named(BRAINS), job_spec(BRAINS), effort="quick", capabilities=older)
     assert set(chosen.spec["evaluation"]) == {"every"}
-    assert any("no sample shortens the scoring" in each.reason for each in chosen.choices)
+    assert any("cannot be shortened by sampling" in each.reason for each in chosen.choices)
 
 
 def test_noisy_scores_are_never_those_of_a_sample():

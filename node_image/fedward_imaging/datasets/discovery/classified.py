@@ -318,8 +318,8 @@ def _find_scans(
     else:
         cause = f"no scan found among {count_kinds(files)}"
         remedy = (
-            f"expected pictures or volumes with a {TABLE}, or in one folder "
-            "for each class. For DICOM, run `fedward data import` first"
+            f"expected 2D images or volumes with a {TABLE}, or in one folder for each class. For DICOM, run `fedward "
+            "data import` first"
         )
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return with_colours(folder), folder.channels
@@ -337,8 +337,8 @@ def _loose_scans(root: Path, description: Description, images: Sequence[Path], t
     notices = notice_about(
         [case.name for case in cases] if not description.channels and are_perhaps_frames(cases) else [],
         NoticeCode.CHANNELS_ASSUMED,
-        f"numbered pictures are read as the {len(channels)} channels of one scan, but may be frames or slices",
-        'If they are channels, name each under "channel_names" in dataset.json. To make each picture a case, add:',
+        f"numbered images are read as the {len(channels)} channels of one scan, but may be frames or slices",
+        'If they are channels, name each under "channel_names" in dataset.json. To make each image a case, add:',
         setting("channel_names", ["image"]),
     )
     return Folder(TABLE_FORMAT, tuple(cases), channels, {}, root=root, notices=notices, unused=masks)

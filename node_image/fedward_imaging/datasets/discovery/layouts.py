@@ -136,7 +136,7 @@ def _labelled(root: Path, description: Description, files: list[Path], wanted: s
     folder = with_colours(folder)
     if description.skips_slices:
         folder = replace(folder, cases=tuple(replace(case, skips_slices=True) for case in folder.cases))
-        folder = folder.with_source("slices", "those without any label count as not drawn")
+        folder = folder.with_source("slices", "slices without any label are treated as not annotated")
     return folder
 
 
@@ -252,7 +252,9 @@ def _undrawn(description: Description, labels: Labels) -> tuple[str, ...]:
     undrawn = set()
     for name in description.undrawn:
         if label_name(name) not in spellings:
-            raise invalid(f'lists {name[:64]!r} as "undrawn", which is no label', 'correct it, or add it to "labels"')
+            raise invalid(
+                f'lists {name[:64]!r} as "undrawn", which is not a label', 'correct it, or add it to "labels"'
+            )
         undrawn.add(name if name in labels else spellings[label_name(name)])
     return tuple(name for name in labels if name in undrawn)
 
@@ -263,7 +265,7 @@ def _stored_twice(folder: Folder, files: list[Path]) -> tuple[Notice, ...]:
     return notice_about(
         [case.name for case in folder.cases if not doubles.isdisjoint(case.files)],
         NoticeCode.CASES_REPEATED,
-        "cases have a file under two endings, of which one is read: the declared one, else .nii.gz",
+        "cases have the same file with two extensions; the declared one is read, or .nii.gz if none is declared",
         "Remove the outdated file.",
     )
 

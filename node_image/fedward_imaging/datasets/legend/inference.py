@@ -64,7 +64,7 @@ def infer(summaries: Summaries) -> Reading:
     """
     masks = [each for each in summaries if each.is_mask]
     if 2 * len(masks) < len(summaries):
-        cause = "the masks have many values and no even areas"
+        cause = "the masks have many values and no uniform areas"
         remedy = "export them with one value for each label, as PNG"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     pairs = palette_pairs(masks)
@@ -115,8 +115,8 @@ def _infer_numbers(masks: Summaries) -> Reading:
     reading = _assumed(Reading(labels), f"the values {listed(map(str, values))}")
     if not count_up:
         return reading
-    message = "the values count up from 1 to another number in each mask, so they may be the numbers of objects"
-    remedy = "If all objects are of one kind, join them in dataset.json instead:"
+    message = "each mask is numbered from 1 up to a different maximum, so the values may be instance IDs"
+    remedy = "If all objects are of the same kind, merge them into one label in dataset.json instead:"
     doubt = Notice(NoticeCode.LABELS_ASSUMED, len(values), message, remedy, setting=_joined(len(values)).line)
     return Reading(labels, notices=(*reading.notices, doubt))
 
@@ -160,14 +160,14 @@ def _are_too_many(shades: Collection[int], masks: Summaries) -> bool:
 
 def _joined(count: int) -> Reading:
     reading = Reading(_ONE_LABEL, Legend(joins_objects=True))
-    message = f"the masks have {count} values that look like a number for each object, and count as one label"
+    message = f"the masks have {count} values that look like instance IDs, so they are treated as one label"
     remedy = 'If they are different labels, name each under "labels" in dataset.json. Otherwise name the one label:'
     notice = Notice(NoticeCode.LABELS_ASSUMED, count, message, remedy, setting=reading.line)
     return Reading(reading.labels, reading.legend, (notice,))
 
 
 def _assumed(reading: Reading, found: str) -> Reading:
-    message = f"the masks have {found}, which count as one label each"
+    message = f"the masks have {found}, and each is treated as a separate label"
     remedy = "Name them in dataset.json, so that they mean the same at every site:"
     notice = Notice(NoticeCode.LABELS_ASSUMED, len(reading.labels), message, remedy, setting=reading.line)
     return Reading(reading.labels, reading.legend, (notice,))

@@ -14,8 +14,8 @@ from fedward_imaging.datasets.record.entries import key_of_all_cases, open_recor
 from fedward_imaging.datasets.record.versions import digest_of
 from fedward_protocol.datasets.notices import NoticeCode
 
-_MESSAGE = "cases have nearly the same scan as another case"
-REMEDY = "See the pairs with fedward data check --html. If a pair lies in two splits or sites, remove one case."
+_MESSAGE = "cases are near-duplicates of other cases"
+REMEDY = "View the pairs with fedward data check --html. If a pair spans two splits or sites, remove one of its cases."
 
 
 @dataclass(frozen=True, slots=True)

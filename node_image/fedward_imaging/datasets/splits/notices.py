@@ -48,8 +48,8 @@ def reading_notices(folder: Folder, checked: Sequence[Checked[Any]]) -> list[Not
     notices += notice_about(
         [each.case.name for each in usable if each.values and each.values & undrawn],
         NoticeCode.UNDRAWN_LABEL_PRESENT,
-        'cases hold a label that dataset.json lists as "undrawn", so it is not trained on',
-        'If it is drawn wherever it occurs, remove it from "undrawn".',
+        'cases contain a label that dataset.json lists as "undrawn", so it is not trained on',
+        'If it is annotated wherever it occurs, remove it from "undrawn".',
     )
     return [*notices, *_stray_notices(usable)]
 
@@ -61,15 +61,17 @@ def _stray_notices(usable: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
     return notice_about(
         [each.case.name for each in usable if each.strays.pixels],
         NoticeCode.STRAY_PIXELS,
-        f"stray pixels or soft edges have values of no label, such as {commonest}; these pixels, {pixels:,} in all, "
-        "are read like the most similar label or background around them",
-        'If such a value is a small label, name it under "labels" in dataset.json. Otherwise there is nothing to do.',
+        f"stray pixels or soft edges have values that belong to no label, such as {commonest}; these pixels, "
+        f"{pixels:,} in total, are assigned to the most similar label or background around them",
+        'If such a value is a small label, name it under "labels" in dataset.json. Otherwise no action is needed.',
     )
 
 
 def _copy_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:
     # A study of lesions has a copy of the scan for each lesion, which only the masks tell apart.
-    of_lesions = "If each stands for another lesion of the scan, keep them, and classify with --target and --lesion."
+    of_lesions = (
+        "If each represents a different lesion in the scan, keep them, and classify with --target and --lesion."
+    )
     reads_masks = folder.has_masks or bool(data.lesion)
     copies = notice_about(
         [each.case.name for each in checked if each.copy_of is not None],
@@ -118,7 +120,7 @@ def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) 
         f"listed, but not in the folder: {folder.absent_names[0]}" if folder.absent_names else "",
     )
     if data.validation_fraction and VALIDATION not in splits:
-        message = "no usable case is held out, so this site cannot score the model"
+        message = "no usable case is held out, so this site cannot evaluate the model"
         remedy = "Add a second patient, or list usable validation cases in the dataset's split."
         notices += (Notice(NoticeCode.NO_VALIDATION_CASES, 1, message, remedy),)
     return notices

@@ -25,7 +25,7 @@ _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
 _ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
 """Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
 _ACROSS_SPLITS = " and end up in different splits"
-_TOO_HIGH = "Scores would then be too high."
+_TOO_HIGH = "This data leakage would inflate the scores."
 _REMEDY = (
     f'{_TOO_HIGH} Declare the patients in dataset.json, with "patientPattern" or "patients". '
     "See docs/how-to/data.md#patients."
@@ -132,8 +132,8 @@ def describe_patients(folder: Folder, data: Data) -> str:
     """
     sources = patient_sources(folder, data)
     if any(not case.patient and _match(_ROBOFLOW, case.name) for case in folder.cases):
-        sources.append("Roboflow's names, so each original picture counts as one")
-    return f"from {' and '.join(sources)}" if sources else "not declared, so each case counts as one"
+        sources.append("Roboflow's names, so each original image counts as one patient")
+    return f"from {' and '.join(sources)}" if sources else "not declared, so each case counts as one patient"
 
 
 def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[Case]:
@@ -179,10 +179,10 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
     """Warn about cases without a declared patient or, if none is declared, about names that look like visits."""
     if pattern or any(case.patient for case in cases):
         missed = [case.name for case in cases if not _is_named(case, pattern)]
-        message = "the pattern or map of patients misses cases, which count as one patient each"
+        message = "some cases are not covered by the patient pattern or mapping, so each counts as a separate patient"
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
     names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))
-    message = f"cases may belong to one patient{_ACROSS_SPLITS}"
+    message = f"cases may belong to the same patient{_ACROSS_SPLITS}"
     originals = {name: _match(_ROBOFLOW, name) or name for name in names}
     suspects = set(suspected_visits(sorted(set(originals.values()))))
     names = [name for name in names if originals[name] in suspects]
@@ -196,7 +196,7 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
 
 def without_splits(notice: Notice) -> Notice:
     """Reword a warning about patients for a dataset whose cases are all tested. Other warnings stay as they are."""
-    remedy = notice.remedy.replace(_TOO_HIGH, "Intervals would then be too narrow.")
+    remedy = notice.remedy.replace(_TOO_HIGH, "Confidence intervals would then be too narrow.")
     return replace(notice, message=notice.message.removesuffix(_ACROSS_SPLITS), remedy=remedy)
 
 
@@ -248,8 +248,8 @@ def _spelling_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notic
         spellings[unseparated(patient)].add(patient)
     alike = {patient for group in spellings.values() if len(group) > 1 for patient in group}
     suspects = [case.name for case, patient in zip(cases, patients, strict=True) if patient in alike]
-    message = "patients differ only in leading zeros, separators or accents, and count as different people"
-    remedy = 'If they are one person, give their cases one spelling under "patients" in dataset.json.'
+    message = "patient IDs differ only in leading zeros, separators or accents, and count as different people"
+    remedy = 'If they are the same person, use the same ID for their cases under "patients" in dataset.json.'
     return notice_about(suspects, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)
 
 
@@ -261,7 +261,9 @@ def _match(pattern: str, name: str) -> str | None:
     try:
         match = re.search(pattern, normal_name(name))
     except (re.error, OverflowError) as error:
-        raise RefusedError(Reason.MALFORMED, f"data.patientPattern is no regular expression: {error}") from error
+        raise RefusedError(
+            Reason.MALFORMED, f"data.patientPattern is not a valid regular expression: {error}"
+        ) from error
     if match is None:
         return None
     # Of alternatives, only one group takes part.

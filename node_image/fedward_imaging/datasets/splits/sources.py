@@ -157,8 +157,8 @@ def _folder_patients(
     return proposals, notice_about(
         [case.name for case, _ in members],
         NoticeCode.PATIENT_UNKNOWN,
-        "folders count as one patient each, although their names do not show that they are",
-        'If no folder is a patient, set "patientFolder" to 0 in dataset.json. If these are, add:',
+        "each folder is treated as one patient, although the folder names do not confirm this",
+        'If the folders are not patients, set "patientFolder" to 0 in dataset.json. If they are, add:',
         setting("patientFolder", level),
     )
 

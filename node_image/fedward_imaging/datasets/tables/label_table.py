@@ -222,8 +222,8 @@ def with_rows(
         found = _in_split(index, index.find(cell, is_patient=is_by_patient, is_loose=layout.is_loose), split)
         if len(found) > 1 and not is_by_patient:
             if not index.is_study(cell):
-                detail = f"has a name in line {row.line} that fits {len(found)} scans"
-                raise table.invalid(detail, "give the file with its folder and ending")
+                detail = f"has a name in line {row.line} that matches {len(found)} scans"
+                raise table.invalid(detail, "give the file name with its folder and extension")
             has_studies = True
         for position in found:
             rows[position].append(row)

@@ -49,8 +49,8 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
         notices += notice_about(
             names,
             NoticeCode.SAME_PATIENT_SUSPECTED,
-            "a patient may end up in two splits, because a column that seems to name patients is not used",
-            "If it names patients, or lesions that must stay together, add to dataset.json:",
+            "a patient may end up in two splits, because a column that seems to contain patient IDs is not used",
+            "If it identifies patients, or lesions that must stay together, add to dataset.json:",
             setting("patientColumn", table.columns[max(likeness, key=likeness.__getitem__)]),
         )
     return notices

@@ -100,7 +100,7 @@ def _with_known_values(checked: Checked[T], known: frozenset[int], doubt: Refuse
     """Mark a case as unusable if its label map has a value that is not `known`, or if there is a `doubt` about all."""
     if checked.problem is not None or checked.values is None or not (doubt or checked.values - known):
         return checked
-    cause = f"a mask holds {_listed(checked.values - known)}, for which the dataset has no name"
+    cause = f"a mask contains {_listed(checked.values - known)}, for which the dataset has no name"
     return Checked(checked.case, checked.values, doubt or RefusedError(Reason.LABEL_CONVENTION, cause, _NAME_VALUES))
 
 
@@ -224,7 +224,7 @@ def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]
             detail = f"there is label {rival} and no label {enhancing}"
             advice = f"if {rival} is the enhancing tumour, set data.format to {other}; else give labels in dataset.json"
     if not detail and 2 * len(strange) > len(found):
-        detail = f"{len(strange)} of {len(found)} masks hold {_listed(frozenset().union(*strange))}"
+        detail = f"{len(strange)} of {len(found)} masks contain {_listed(frozenset().union(*strange))}"
         detail += ", for which the dataset has no name"
     if not detail and found and present <= {0}:
         detail, advice = f"all {len(found)} label maps are empty", "check that they are the right files"

@@ -4,7 +4,7 @@ from fedward_protocol.datasets.notices import NoticeCode
 
 FINDINGS = {
     NoticeCode.VALUES_FILLED: (
-        "images hold NaN or infinity; NaN is read as background, and infinity as the most extreme value",
+        "images contain NaN or infinity; NaN is read as background, and infinity as the most extreme value",
         "If these voxels lie inside the body, export the images again.",
     ),
     NoticeCode.QFORM_USED: (
@@ -17,7 +17,7 @@ FINDINGS = {
     ),
     NoticeCode.CHANNEL_PADDED: (
         "a resampled channel covers only a part of the scan, and the rest of it was filled with background",
-        "If its field of view is smaller by design, there is nothing to do. Otherwise export all of its slices.",
+        "If its field of view is smaller by design, no action is needed. Otherwise export all of its slices.",
     ),
     NoticeCode.LABEL_OUTSIDE_CHANNEL: (
         "a label reaches beyond the field of view of a channel, which was filled with background there",
@@ -28,25 +28,28 @@ FINDINGS = {
         'Check the position of the mask, or give "resampleTo" the channel on which it was drawn.',
     ),
     NoticeCode.EXIF_APPLIED: (
-        "pictures and their labels differ in EXIF orientation; each is read as a viewer shows it",
-        "Check that the labels fit the pictures, and save both upright.",
+        "images and their masks differ in EXIF orientation; each is read as an image viewer would show it",
+        "Check that the masks line up with the images, and save both upright.",
     ),
     NoticeCode.COLOUR_DROPPED: (
-        "colour pictures are read as grey",
+        "colour images are read as greyscale",
         "To use the colours, set data.modalities to [red, green, blue].",
     ),
     NoticeCode.LABEL_COVERS_MOST: (
         "a label covers most of the scan and its border; the value 0 is read as background, whatever its name",
-        'If these masks are inverted, invert them. If all have another background, give its value under "labels" in '
-        'dataset.json, as in {"background": 255, "lesion": 0}.',
+        "If these masks are inverted, invert them. If all masks use a different background value, declare it under "
+        '"labels" in dataset.json, as in {"background": 255, "lesion": 0}.',
     ),
     NoticeCode.LESION_ABSENT: (
-        "cases have no mask, or no lesion in it, so their class is neither learnt nor scored",
-        "If these scans show a lesion, draw it.",
+        "cases have no mask, or no lesion in their mask, so they are left out of training and evaluation",
+        "If these scans show a lesion, segment it.",
     ),
     NoticeCode.SEVERAL_LESIONS: (
         "a mask has several separate lesions, and only the largest is classified",
-        "If the class is that of another, erase the rest. To classify each, give each a copy of the scan and a mask.",
+        (
+            "If the class refers to a smaller lesion, erase the others. To classify every lesion, give each its own "
+            "mask and copy of the scan."
+        ),
     ),
     NoticeCode.SEGMENTS_ABSENT: (
         "segmentations have no segment for some labels, which count as not present in those scans",

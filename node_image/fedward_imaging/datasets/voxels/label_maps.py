@@ -97,11 +97,13 @@ def _read_segments(file: ImageFile, labels: Labels, undrawn: tuple[str, ...]) ->
             canvas.paint(name, mask)
             absent.discard(name)
         elif label_name(segment.name) != "background" and mask.any():
-            cause = 'a segment is named like none of the "labels" in dataset.json'
+            cause = 'a segment\'s name matches none of the "labels" in dataset.json'
             remedy = "rename it, or add the label"
             raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
     if described < np.count_nonzero(file.values):
-        raise RefusedError(Reason.LABEL_CONVENTION, "a segmentation has values of no segment", "save it again")
+        raise RefusedError(
+            Reason.LABEL_CONVENTION, "a segmentation has values that belong to no segment", "save it again"
+        )
     return canvas.finish({NoticeCode.SEGMENTS_ABSENT} if absent else set())
 
 

@@ -112,7 +112,7 @@ def read_lesion(case: Case, channels: Sequence[str]) -> Scan:
         return replace(scan, findings=scan.findings | {NoticeCode.LESION_ABSENT})
     label_map = read_label_map(case, case.lesion.labels)
     if unnamed := label_map.present.difference({0}, *case.lesion.labels.values()):
-        cause = f"a mask holds the value {min(unnamed)}, which no label has"
+        cause = f"a mask contains the value {min(unnamed)}, which is not a declared label"
         raise RefusedError(Reason.LABEL_CONVENTION, cause, 'name every value under "labels" in dataset.json')
     scan = with_images(label_map, case, channels)
     del label_map

@@ -139,4 +139,4 @@ def test_no_validation_and_other_weights_are_refused_where_they_cannot_work(give
 def test_a_job_is_warned_if_all_its_patients_have_trained_its_initial_model(before, now, is_warned):
     earlier = EarlierModel(quick(*UNEQUAL, training=PRIVATE, data=before))
     plan = quick(*UNEQUAL, training=PRIVATE, data=now | {"validationFraction": 0.2})
-    assert any("may find none" in each for each in cautions({}, plan, earlier)) == is_warned
+    assert any("there may be none" in each for each in cautions({}, plan, earlier)) == is_warned

@@ -128,7 +128,7 @@ def test_the_plan_states_each_ceiling_and_warns_only_of_low_ones():
     (choice,) = (each for each in made.choices if each.field == "training.spacing")
     gland = 0.92 - (0.92 - 0.7) * (choice.value[0] / 0.8 - 2) / 2
 
-    assert choice.reason.endswith(f"keep a Dice of about {gland:.2f} for gland, 1.00 for liver")
+    assert choice.reason.endswith(f"a Dice of about {gland:.2f} for gland, 1.00 for liver against the original")
     warning = ceiling_warning(quick(ABDOMEN), [ABDOMEN])
     assert f"{gland:.2f} for gland; set a finer training.spacing" in warning
     assert "liver" not in warning
@@ -138,7 +138,7 @@ def test_the_plan_states_each_ceiling_and_warns_only_of_low_ones():
 def test_no_ceiling_is_stated_that_no_site_has_measured():
     unmeasured = site((512, 512, 400), (0.8, 0.8, 1))
     made = configure(named([unmeasured]), job_spec([unmeasured]), effort="quick")
-    assert not any("masks keep" in each.reason for each in made.choices)
+    assert not any("resampled ground truth" in each.reason for each in made.choices)
 
 
 def test_a_large_lesion_in_a_large_photograph_is_shown_whole():

@@ -18,7 +18,7 @@ from fedward_operator.site.admission import Admitted, Pending
 from fedward_operator.site.decide import ObservedSiteJob, decide
 from fedward_operator.site.status import build_status
 
-UNSIGNED = Pending("ApprovalPending", "a person of the hospital has to approve the job")
+UNSIGNED = Pending("ApprovalPending", "someone at the hospital has to approve the job")
 ADMITTED = Admitted(volume=None, image="trainer")
 
 

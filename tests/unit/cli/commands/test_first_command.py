@@ -113,8 +113,8 @@ def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(
         return configure_job(given, lines.append)
 
     assert configure().job.spec == configure("model.auto.effort=quick").job.spec
-    assert sum("the effort is quick" in line for line in lines) == 1
-    with pytest.raises(InputError, match="fits the memory"):
+    assert sum("using quick effort" in line for line in lines) == 1
+    with pytest.raises(InputError, match="fits in memory"):
         configure("model.auto.effort=full")
 
 

@@ -42,8 +42,8 @@ def test_a_switch_is_shown_without_a_value(command):
         ("run North St_Mary", 2, "--site north=North --site st-mary=St_Mary"),
         ("plan out", 2, "out/run/plan.json"),
         ("run out", 2, "--out out"),
-        ("data check North/images", 1, "the folder above it, North"),
-        ("data check North/masks", 1, "the folder above it, North"),
+        ("data check North/images", 1, "its parent folder, North"),
+        ("data check North/masks", 1, "its parent folder, North"),
     ],
 )
 def test_a_mistake_is_answered_with_what_to_type(typed, code, advice, tmp_path, monkeypatch, capsys):

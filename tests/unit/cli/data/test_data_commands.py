@@ -214,7 +214,7 @@ def test_a_damaged_case_is_left_out_and_named(tmp_path):
         ("split source out --shares 1,nan", "above 0"),
         ("split source out --shares 1:2", "such as 8,4,2,1"),
         ("split source out --test 20", "below 1"),
-        ("split source out --patient-pattern (", "no regular expression"),
+        ("split source out --patient-pattern (", "not a valid regular expression"),
         ("split source out --patient-pattern ^(P)", "matches no case"),
         ("check source --format dicom", "--format"),
         ("check source --html source/dataset.json", "ends in .html"),

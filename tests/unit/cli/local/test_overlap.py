@@ -74,7 +74,7 @@ def test_an_evaluation_finds_exactly_the_patients_whom_the_model_has_seen(reques
 def test_a_folder_that_trained_the_model_is_refused_under_any_name(request, model, north):
     run = request.getfixturevalue(model)
     run.model.touch()
-    with pytest.raises(InputError, match="so it is not external"):
+    with pytest.raises(InputError, match="so that site is not external"):
         evaluation_request(run.out, [f"west={north}"]).job()
 
 

@@ -57,7 +57,7 @@ def test_a_watch_is_resumed_when_the_api_server_is_away():
     source, errors = follow([job()], away, away, [job(round=8)])
 
     assert [next(source).round for _ in range(2)] == [7, 8]
-    assert errors == ["the cluster does not answer; trying again: connection refused"]
+    assert errors == ["the cluster is not responding; retrying: connection refused"]
 
 
 @pytest.mark.parametrize(

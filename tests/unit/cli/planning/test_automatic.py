@@ -134,7 +134,7 @@ def test_only_resizing_deals_with_pictures_of_which_some_have_no_spacing(tmp_pat
     found = survey_sites(load_job(None, (), {site: tmp_path / site for site in ("north", "south")}), print)
 
     (finding,) = found.unsolved(Training(spacing=(1, 1), patch=(64, 64)))
-    assert "UnitsDiffer: the pictures at north have no spacing" in str(finding)
+    assert "UnitsDiffer: the images at north have no pixel spacing" in str(finding)
     assert found.unsolved(Training(resize=True, patch=(64, 64))) == []
 
 
@@ -222,7 +222,7 @@ def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
         ).cautions()
 
     assert cautions(1) == []
-    assert "even the true masks keep only a Dice of about 0.00 for liver, 0.00 for tumour" in cautions(8)[0]
+    assert "even the ground truth reaches a Dice of only about 0.00 for liver, 0.00 for tumour" in cautions(8)[0]
 
 
 @pytest.mark.heavy

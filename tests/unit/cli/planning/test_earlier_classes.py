@@ -113,7 +113,7 @@ def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(wei
     [("seed=0", 0), ("seed=3", 1), ("data.testFraction=0.2", 1), ("data.splitSeed=0", 0), ("data.splitSeed=3", 1)],
 )
 def test_another_split_than_that_of_the_earlier_run_gets_a_warning(weights, setting, warnings):
-    assert sum("may have trained it" in each for each in explicit_job(weights, setting).cautions()) == warnings
+    assert sum("may be too optimistic" in each for each in explicit_job(weights, setting).cautions()) == warnings
 
 
 @pytest.mark.parametrize("weights", ["run"], indirect=True)
@@ -136,5 +136,5 @@ def test_a_site_that_trained_the_earlier_model_is_not_external_under_any_name(we
 
     assert external_sites("east", "new") == ("east",)
     for site, folder in [("north", "new"), ("east", "trained")]:
-        with pytest.raises(InputError, match=f"{site} trained model.initial"):
+        with pytest.raises(InputError, match=f"model.initial was trained on patients of {site}"):
             external_sites(site, folder)

@@ -145,7 +145,7 @@ def test_a_completed_job_without_scores_says_once_that_it_cannot_judge_its_model
     warnings = tuple(Problem.of("SettingsDoubtful", each) for each in job.cautions() if is_local)
     result = result_of(Attempt(job.plan(), 1), History(tmp_path), now, Ending("Completed", now, problems=warnings))
 
-    (found,) = (each for each in result.problems if "is of use" in each.detail)
+    (found,) = (each for each in result.problems if "may end without any score" in each.detail)
     assert "cannot tell" in found.statement
 
 

@@ -57,7 +57,7 @@ def test_a_folder_that_could_be_one_data_set_is_not_taken_for_sites(files):
     assert sites_in(folder(*files)) is None
     with pytest.raises(InputError, match="--site sites=sites"):
         Request(Path("sites"), ()).job()
-    with pytest.raises(InputError, match="no folder of sites"):
+    with pytest.raises(InputError, match="not a folder of sites"):
         Request(None, ["sites"]).job()
 
 

@@ -47,7 +47,7 @@ def test_the_check_warns_of_classes_only_if_all_sites_together_have_a_problem(tm
 def test_the_check_points_out_shares_that_look_like_swapped_classes(tmp_path):
     folders = [site(tmp_path / "north", grade="a" * 17 + "bbb"), site(tmp_path / "south", grade="b" * 17 + "aaa")]
     report = check_folders(folders, Data(dataset="x"), targets={"grade": ()})
-    assert check_text(report).count("define the classes alike") == 1
+    assert check_text(report).count("define the classes the same way") == 1
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_a_class_that_cannot_be_learnt_gets_a_warning(tmp_path, south, named, ex
         name: survey(site(tmp_path / name, grade=own), targets=wanted, min_cases=1) for name, own in grades.items()
     }
     (found,) = in_brief(across_sites([], surveys, wanted, external))
-    assert found == "ClassTiny: classes have fewer than 10 patients to learn from in all: c"
+    assert found == "ClassTiny: classes have fewer than 10 patients to learn from across all sites: c"
 
 
 def reviewed(folder, south, *overrides):

@@ -94,7 +94,7 @@ def test_a_running_number_does_not_stand_in_for_the_column_of_files(root):
 
 def test_a_name_that_fits_two_files_needs_its_folder(tmp_path):
     table(pictures(tmp_path, ["a/x.png", "b/x.png"]), "image,grade\nx.png,1\n")
-    with pytest.raises(RefusedError, match="line 2 that fits 2 scans"):
+    with pytest.raises(RefusedError, match="line 2 that matches 2 scans"):
         read(tmp_path)
     table(tmp_path, "image,grade\na/x.png,1\nb/x.png,2\n")
     assert read(tmp_path) == {"a_x": (None, "1"), "b_x": (None, "2")}

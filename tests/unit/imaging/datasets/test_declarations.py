@@ -66,7 +66,7 @@ def test_a_patient_of_the_test_list_is_not_trained_on(tmp_path):
         ({"labels": {"background": 1, "liver": 1}}, "background"),
         ({"labels": {"liver": 1, "Ignore": 1}}, "its own"),
         ({"regions_class_order": [1]}, "2 values"),
-        ({"undrawn": ["spleen"]}, "no label"),
+        ({"undrawn": ["spleen"]}, "not a label"),
         ({"patient_pattern": "(.)"}, 'spell it "patientPattern"'),
         ({"patientPattern": "("}, "regular expression"),
         ({"patients": {"P1": ["case0"]}}, "one patient for each"),

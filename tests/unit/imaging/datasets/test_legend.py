@@ -159,7 +159,7 @@ def test_stray_pixels_are_counted_and_neither_become_labels_nor_cost_a_case(tmp_
     site(tmp_path, dotted(clean, *strays, row=row), clean)
     assert np.array_equal(painted(tmp_path, *names), np.minimum(TRUTH, len(names)))
     [note] = [each for each in split_of(tmp_path).notices if each.code == "StrayPixels"]
-    assert (len(note.cases), " 3 in all" in note.message) == (1, True)
+    assert (len(note.cases), " 3 in total" in note.message) == (1, True)
 
 
 def test_stray_pixels_in_the_mask_of_an_organ_do_not_cost_its_case(tmp_path):

@@ -180,7 +180,7 @@ AUTOMATIC = {"model": {"auto": {}}, "rounds": {}}
     [
         (None, "east: upgrade the site"),
         ({}, 'east: set share: statistics for the dataset "brats"'),
-        ({"brats": {}}, "east: no inspection has produced them yet"),
+        ({"brats": {}}, "east: the dataset inspection has not produced statistics yet"),
         ({"brats": {"minCases": 5}}, "east: either the dataset has fewer usable patients than its minCases of 5"),
         ({"brats": {"statistics": "damaged"}}, "east: this hub cannot read"),
         ([1], "east: this hub cannot read"),

@@ -148,7 +148,7 @@ def test_a_score_of_samples_is_explained(is_sample):
     measured = {"progress": progress("Evaluating", 3, metrics={"dice": 0.7})}
     measured["progress"].is_sample = is_sample
     status = SimulatedJob().started().after(10, **RUNNING | measured).status
-    assert ("of samples" in str(status["conditions"])) == is_sample
+    assert ("from a sample" in str(status["conditions"])) == is_sample
 
 
 def test_a_job_that_ended_early_shows_its_last_round_and_the_reason():

@@ -60,7 +60,7 @@ DONE = {"spec": WANTED, "aggregator": aggregator(complete=True)}
     ("facts", "tracker", "condition", "message"),
     [
         (RUNNING, Tracker(), ("False", "HubDoesNotTrack"), "tracking.enabled"),
-        (RUNNING, Tracker(True), ("Unknown", "JobNotFinished"), "when the job has ended"),
+        (RUNNING, Tracker(True), ("Unknown", "JobNotFinished"), "when the job ends"),
         (DONE, Tracker(True, refused=Problem("QuotaExceeded", "no more")), ("False", "QuotaExceeded"), "no more"),
         (DONE, Tracker(True), ("Unknown", "Logging"), "mlflow.example.org"),
         (DONE, Tracker(True, JOB), ("Unknown", "Logging"), "kubectl logs -n research job/glioma-tracker"),

@@ -90,7 +90,7 @@ def test_a_completed_job_stays_completed_until_the_next_attempt():
 @pytest.mark.parametrize(
     ("message", "reason", "shown"),
     [
-        ("ModalityMissing: Jane Doe has no t1c", "ModalityMissing", "a case lacks a modality that the job asks for"),
+        ("ModalityMissing: Jane Doe has no t1c", "ModalityMissing", "a case is missing a modality that the job needs"),
         ("Jane Doe has no t1c", "TrainerRefused", "p ended with exit code 4: Error"),
     ],
 )
