@@ -1,23 +1,33 @@
-"""The wheel that a release publishes."""
+"""The wheel that pip builds from a clone, and that a release publishes."""
 
+import importlib.metadata
 import os
+import re
+import shlex
 import subprocess
 import sys
-import zipfile
 from pathlib import Path
 
 import pytest
+from tests import tutorials
 
 ROOT = Path(__file__).resolve().parents[3]
 
 
 @pytest.mark.heavy
 @pytest.mark.torch
-def test_the_wheel_has_all_that_a_plan_takes(tmp_path):
-    build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(tmp_path)]
-    subprocess.run(build, cwd=ROOT, capture_output=True, check=True)
-    (wheel,) = tmp_path.glob("*.whl")
-    zipfile.ZipFile(wheel).extractall(tmp_path)
+def test_the_readmes_pip_command_installs_all_that_a_plan_takes(tmp_path):
+    (line,) = [each for each in tutorials.commands("../README.md") if each.startswith("pip ")]
+    # `make installs` also downloads the dependencies.
+    offline = ["--no-index", "--no-deps", "--no-build-isolation", "--no-compile", "--target", str(tmp_path)]
+    pip = subprocess.run([sys.executable, "-m", *shlex.split(line), *offline], cwd=ROOT, capture_output=True, text=True)
+    assert pip.returncode == 0, pip.stderr
+    assert (tmp_path / "bin/fedward").exists()
+
+    (installed,) = importlib.metadata.distributions(path=[str(tmp_path)])
+    (extra,) = re.findall(r"\[(.+)\]", line)
+    assert extra in installed.metadata.get_all("Provides-Extra")
+
     code = "import fedward_cli.main as command; print(command.__file__); command.main()"
     planned = subprocess.run(
         [sys.executable, "-c", code, "plan", str(ROOT / "examples/brain-tumour.yaml")],
