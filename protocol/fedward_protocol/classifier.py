@@ -97,6 +97,24 @@ def refusal_of_privacy(name: str) -> str:
     return f"differential privacy trains only a linear head, and no {name}; {remedy}"
 
 
+def rounds_per_penalty(rounds: int, penalties: Sequence[float]) -> int:
+    """Return for how many rounds a linear head trains with each of its penalties."""
+    return max(1, rounds // len(penalties))
+
+
+def fallback_round(plan: Plan) -> int | None:
+    """Return the round whose model is final if no validation score selects one; None if that is the last round.
+
+    A linear head's last round has its weakest penalty and overfits, so the end of the middle penalty is taken.
+    """
+    penalties = plan.training.penalties or ()
+    if not has_exact_head(plan) or len(penalties) < 2:
+        return None
+    stages = (len(penalties) + 1) // 2
+    middle = max(stages * rounds_per_penalty(plan.rounds.count, penalties), FIRST_STEP)
+    return middle if middle < plan.rounds.count else None
+
+
 def has_exact_head(plan: Plan) -> bool:
     """Return whether a job fits a linear head with L-BFGS, whose history is then stored as part of the model."""
     return plan.model.is_built_in and bool(plan.training.penalties)

@@ -210,6 +210,8 @@ class ModelMade(Event):
     shares: Mapping[str, float]
     """Each site's share in the aggregate; empty for the initial model."""
     measures: Mapping[str, Measure] = Field({}, exclude_if=lambda value: not value)
+    is_fallback: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether this model is final unless a score selects one. Releases up to 0.9 did not keep such a model."""
 
 
 class BudgetsSpent(Event):

@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from fedward_protocol.classifier import fallback_round
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, TensorFile
@@ -214,7 +215,8 @@ class Job:
         model = events.Model(round=closed.round, digest=made.model.digest, nbytes=made.model.nbytes)
         seconds = self.clock.now() - started
         event = partial(events.ModelMade, model=model, seconds=seconds, shares=made.shares, measures=made.measures)
-        await self.record(lambda _, now: event(at=now))
+        is_fallback = closed.round == fallback_round(self.plan)
+        await self.record(lambda _, now: event(at=now, is_fallback=is_fallback))
         for site, measure in made.measures.items():
             if measure.is_refused:
                 log.warning("update refused", extra={"site": site, "round": closed.round, "norm": measure.norm})

@@ -200,6 +200,8 @@ class JobState:
     closed_rounds_s: float = 0.0
     """The seconds of all rounds that have ended."""
     timed_validation: TimedValidation | None = None
+    fallback: events.Model | None = None
+    """The model that counts as the best one while there is no score. Without it, the latest model does."""
 
     @property
     def awaits_samples(self) -> bool:
@@ -292,8 +294,9 @@ class JobState:
 
     @property
     def kept_models(self) -> tuple[events.Model, ...]:
-        """The models to keep: the latest two, the best and, with `evaluation.trainAlone`, the initial one."""
-        models = (self.latest, self.previous, self.best, self.initial if self.plan.evaluation.train_alone else None)
+        """The models to keep: the latest two, the best, the fallback and, for `trainAlone`, the initial one."""
+        initial = self.initial if self.plan.evaluation.train_alone else None
+        models = (self.latest, self.previous, self.best, self.fallback, initial)
         return tuple({model.round: model for model in models if model is not None}.values())
 
     @property
@@ -499,8 +502,10 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     state = replace(state, latest=event.model, previous=state.latest, best=state.best or event.model)
     if event.model.round == 0:
         return replace(state, initial=event.model)
+    if event.is_fallback:
+        state = replace(state, fallback=event.model)
     if state.best_score is None:
-        state = replace(state, best=event.model)
+        state = replace(state, best=state.fallback or event.model)
     counted = state.closed.counted if state.closed is not None else ()
     parts = {
         name: Part(state.arrivals[name], event.shares.get(name, 0.0), state.opened_at, event.measures.get(name))
@@ -580,6 +585,8 @@ def _select_anew(state: JobState, model: events.Model | None) -> JobState:
 
     Scores with and without that site's patients cannot be compared.
     """
+    if state.fallback and not state.are_samples_compared:
+        model = state.fallback
     unselected = replace(state, best=model, best_score=None, best_parts=None, best_thresholds={}, held_out={})
     return replace(unselected, scores={}, evaluated_round=None, evaluations_without_gain=0)
 

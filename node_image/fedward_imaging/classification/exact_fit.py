@@ -20,6 +20,7 @@ import numpy as np
 from fedward_imaging.classification import head
 from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
+from fedward_protocol.classifier import rounds_per_penalty
 
 _ANCHOR = "solver.anchor"
 """The tensor with the head's coefficients after the last L-BFGS step that was accepted."""
@@ -53,7 +54,7 @@ def penalty_in(round_number: int, rounds: int, penalties: Sequence[float]) -> fl
 
     The rounds are divided equally among `penalties`, in order. The last penalty also gets the remaining rounds.
     """
-    stage = (round_number - 1) // max(1, rounds // len(penalties))
+    stage = (round_number - 1) // rounds_per_penalty(rounds, penalties)
     return penalties[min(stage, len(penalties) - 1)]
 
 

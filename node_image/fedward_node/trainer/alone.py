@@ -10,6 +10,7 @@ from pathlib import Path
 
 from fedward.scores import CaseScores
 from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task
+from fedward_protocol.classifier import fallback_round
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import FedAvgM, Plan
 from fedward_protocol.reasons import RefusedError
@@ -129,6 +130,8 @@ async def train_and_select(
         if evaluates:
             progress.take_score(result, plan)
         progress.trained += 1
+        if progress.best_score is None and progress.trained == fallback_round(plan):
+            progress.best_round = progress.trained
         write_file(record, json.dumps(asdict(progress)))
         _keep_models(folder, model(progress.trained), model(progress.best_round or 0))
         _log.info("trained round %d of %d alone", progress.trained, progress.last_round)

@@ -259,7 +259,7 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
     count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
     reason = f"L2 penalties to try for about {sum(samples):,} training cases; validation selects the best"
     if not _can_count_on_validation(draft):
-        # The last round would become the final model, and it has the weakest penalty.
+        # The aggregator would fall back to the middle penalty, so the other ones would only cost rounds.
         count = 1
         reason = (
             "a single moderate L2 penalty, because the sites may be too small to share the validation scores needed "

@@ -379,7 +379,7 @@ class Training(Frozen):
                 min_length=1,
                 max_length=32,
                 description="L2 penalties of a classifier's linear head, strongest first; each gets an equal share of "
-                "the rounds, and the model that is best on the validation patients is kept",
+                "the rounds, and the model that is best on the validation patients is kept, or else the middle one",
             ),
             AppliesTo(CLASSIFICATION),
         ]
