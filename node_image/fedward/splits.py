@@ -262,7 +262,8 @@ def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, 
     drawn = [
         DrawnPatient(each.named.patient, group, part) for each, group, part in zip(cases, groups, parts, strict=True)
     ]
-    moves = fit_split(drawn, {*declared, *proposed}, job.min_cases, seed_of_split(job.plan["seed"], data.split_seed))
+    seed = seed_of_split(job.plan["seed"], data.split_seed)
+    moves = fit_split(drawn, {*declared, *proposed}, data, job.min_cases, seed)
     return [part if part == "unused" else moves.get(group, part) for group, part in zip(groups, parts, strict=True)]
 
 

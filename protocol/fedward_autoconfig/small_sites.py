@@ -31,6 +31,7 @@ class SiteSize:
         counted: The sizes of the job's split, if it has been drawn from the data. Otherwise they are calculated.
         earlier: The `data` section of the job of `model.initial`, if the site keeps that job's split. The sizes are
             then only an estimate, because the dataset may have been smaller at that time.
+        with_small_class: The counted splits in which a class has too few patients; None if that is not known.
     """
 
     patients: int
@@ -38,6 +39,7 @@ class SiteSize:
     statistics: Statistics | None = None
     counted: SplitSizes | None = None
     earlier: Data | None = None
+    with_small_class: frozenset[str] | None = None
 
     @property
     def smallest_group(self) -> int:
@@ -46,6 +48,13 @@ class SiteSize:
     def sizes(self, data: Data) -> SplitSizes:
         """Return the sizes of the splits if this site trains."""
         return self.counted or split_sizes(self.patients, self.earlier or data, self.min_cases)
+
+    def knows_classes(self, data: Data) -> bool:
+        """Return whether the sizes of the job's classes at this site are counted, or can be estimated."""
+        if self.with_small_class is not None:
+            return True
+        statistics = self.statistics
+        return statistics is not None and all(statistics.target(target.name) for target in data.targets or ())
 
     def count_lacking(self, split: Split, data: Data) -> int:
         """Return how many more patients the dataset needs before a drawn split has `min_cases` of them."""
@@ -68,12 +77,12 @@ def chance_of_validation(sites: Iterable[SiteSize], data: Data, *, has_noise: bo
     for site in sites:
         sizes = site.sizes(data)
         if sizes.training >= site.smallest_group:
-            chance_of_none *= 1 - chance_of_scores(site, sizes.validation, data, has_noise=has_noise)
+            chance_of_none *= 1 - chance_of_scores(site, "validation", sizes.validation, data, has_noise=has_noise)
     return 1 - chance_of_none
 
 
-def chance_of_scores(site: SiteSize, group: int, data: Data, *, has_noise: bool) -> float:
-    """Return the probability that a site releases the job's main score of `group` randomly drawn patients."""
+def chance_of_scores(site: SiteSize, split: Split, group: int, data: Data, *, has_noise: bool) -> float:
+    """Return the probability that a site releases the job's main score of a split with `group` patients."""
     if group < site.smallest_group:
         return 0.0
     if has_noise:
@@ -82,6 +91,8 @@ def chance_of_scores(site: SiteSize, group: int, data: Data, *, has_noise: bool)
         return 1.0
     if not data.has_classes:
         return max(chances_of_regions(site, group, data).values(), default=1.0)
+    if site.with_small_class is not None:
+        return float(split not in site.with_small_class)
     risk = 0.0
     for target in data.targets or ():
         for share in _class_shares(target, site.statistics, site.min_cases):

@@ -39,6 +39,9 @@ class BuiltInTask:
         selected_by: The instruction that selects this task without `model.task`; empty if that field is needed.
         needs_bundle: Whether prediction takes the model from the bundle, because the weights may be only a head.
         counts_private_patients: Whether sites report training patients instead of cases with differential privacy.
+        scored_groups: How many groups of `minCases` patients the main score needs, such as positives and negatives.
+        grown_test_groups: The multiple of `minCases` to which `data.fitSplit` grows a test. With several groups it has
+            a margin, because a random draw rarely fills them equally.
     """
 
     name: TaskName
@@ -53,6 +56,8 @@ class BuiltInTask:
     selected_by: str = ""
     needs_bundle: bool = False
     counts_private_patients: bool = False
+    scored_groups: int = 1
+    grown_test_groups: int = 1
 
     @property
     def name_in_plans(self) -> TaskName | None:
@@ -81,6 +86,8 @@ CLASSIFICATION = BuiltInTask(
     selected_by="name data.targets",
     needs_bundle=True,
     counts_private_patients=True,
+    scored_groups=2,
+    grown_test_groups=3,
 )
 TASKS = {task.name: task for task in (SEGMENTATION, CLASSIFICATION)}
 TASKS_WITH_TARGETS = tuple(task for task in TASKS.values() if task.has_targets)

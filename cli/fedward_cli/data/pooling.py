@@ -88,7 +88,12 @@ def moved_by_near_copies(
     Raises:
         InputError: A site's dataset cannot be used.
     """
-    affected = {site: folder for site, folder in sites.items() if _read(site, folder, selection).has_near_copies}
+    affected = {}
+    for site, folder in sites.items():
+        # The split of a private job ignores the classes too.
+        plain = replace(selection, joins_near_copies=True, min_cases=(min_cases or {}).get(site, 0))
+        if plain.fits_split_to_classes or _read(site, folder, selection).has_near_copies:
+            affected[site] = folder
     together = set(members_of(affected, replace(selection, joins_near_copies=True), min_cases=min_cases))
     apart = members_of(affected, replace(selection, joins_near_copies=False), min_cases=min_cases)
     return [each for each in apart if each not in together]

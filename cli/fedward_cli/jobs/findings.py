@@ -144,6 +144,8 @@ class SiteData:
     """The number of patients in each split, also at the sites that are too small for statistics."""
     fitted_cases: dict[str, int] = field(default_factory=dict)
     """The cases of all splits at each site with `data.fitSplit`, whose test need not have the job's fraction."""
+    with_small_class: dict[str, frozenset[str]] = field(default_factory=dict)
+    """The held-out splits of each site in which a class has fewer than `minCases` patients."""
 
     def before_split(self, test_fraction: float | None) -> dict[str, Statistics]:
         """Return the statistics with counts that include the job's test cases and patients, as on a hub."""

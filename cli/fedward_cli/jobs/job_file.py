@@ -168,9 +168,11 @@ class JobFile:
             return {}
         sizes = {}
         for site, split in self.site_data.splits.items():
+            size = SiteSize(split.patients, self.min_cases[site], self.site_data.statistics.get(site))
             # The data are read without the earlier cohorts, in which patients may have another split.
-            counted = None if self.has_earlier_cohorts else split
-            sizes[site] = SiteSize(split.patients, self.min_cases[site], self.site_data.statistics.get(site), counted)
+            if not self.has_earlier_cohorts:
+                size = replace(size, counted=split, with_small_class=self.site_data.with_small_class.get(site))
+            sizes[site] = size
         return with_earlier_splits(sizes, self.earlier) if self.has_earlier_cohorts else sizes
 
     def data_folder(self, site: str) -> Path:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_cli.study.subject import Subject
 from fedward_operator.hub.withheld_scores import Outlook
-from fedward_protocol.datasets.split_sizes import split_sizes
+from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
 
 
 def describe_split(subject: Subject) -> str | None:
@@ -22,14 +22,22 @@ def describe_split(subject: Subject) -> str | None:
         f"of {sizes.patients} patients, {sizes.training} {training}, {sizes.validation} for validation and "
         f"{sizes.test} for the test"
     ]
+    is_fixed = _fixed_split(subject) is not None
     for split in ("validation", "test"):
         answer = outlook.answer(subject.site, split)
         if answer.is_negative:
-            sentences.append(f"No {split} score leaves your site ({answer.cause})")
+            sentences.append(f"With these numbers, your hospital sends no {split} scores ({answer.cause})")
+    if subject.plan.data.has_classes and size.min_cases > 1 and subject.plan.evaluation.noise is None:
+        sentences.append(f"Overall scores need {size.min_cases} patients of each class in a group")
+        if subject.plan.data.fits_split and not is_fixed:
+            sentences.append("A group without them may be used for training instead")
     if size.counted is None:
-        sentences.append("If your dataset has its own split, that applies instead")
-    if subject.split is None:
-        sentences.append("A continued job or study keeps its split. Excluded cases and near-duplicates can shift it")
+        sentences.append("If your dataset defines its own split, that applies instead")
+    if not is_fixed:
+        sentences.append(
+            "This is a forecast: a job that continues a model or study keeps the earlier split, and excluded cases "
+            "and near-duplicates can change the numbers"
+        )
     return ". ".join(sentences)
 
 
@@ -44,9 +52,17 @@ def warn_of_size(subject: Subject) -> Iterator[str]:
     if answer.is_negative:
         proviso = "" if size.counted or is_external else ", unless your dataset has its own split"
         yield (
-            f"Your site ({answer.cause}) cannot take part under your minCases of {size.min_cases}{proviso}. "
-            "Let the researcher know before anybody approves."
+            f"Your hospital cannot take part ({answer.cause}), because your minimum group size (minCases) is "
+            f"{size.min_cases}{proviso}. Tell the researcher before anybody approves the job."
         )
+
+
+def _fixed_split(subject: Subject) -> SplitSizes | None:
+    """Return the sizes of the job's real split, if the job has begun or its data are on this machine."""
+    for cohort in subject.earlier_cohorts or ():
+        if cohort.uid == subject.plan.job.uid:
+            return SplitSizes(cohort.training, cohort.validation, cohort.test)
+    return subject.split
 
 
 def _own_size(subject: Subject) -> SiteSize | None:
@@ -58,7 +74,7 @@ def _own_size(subject: Subject) -> SiteSize | None:
     patients = subject.inspected.patients
     if subject.plan.is_external(subject.site):
         return SiteSize(patients, min_cases)
-    counted = subject.split
+    counted = _fixed_split(subject)
     if counted is None and subject.inspected.declared_split:
         counted = split_sizes(patients, subject.plan.data, min_cases, subject.inspected.declared_split)
     return SiteSize(counted.patients if counted else patients, min_cases, counted=counted)

@@ -74,9 +74,8 @@ def plan_screen(document: Mapping[str, Any], given: Mapping[str, Any], width: in
     yield ""
     if outlook := document.get("outlook"):
         yield from _table_of_sites(outlook, width)
-        # Only a local plan has the sites' folders, in which it has counted each split.
-        if "sites" not in document or _read(plan, "model.initial"):
-            yield from _wrapped("A site's declared or earlier split can change these answers.", width)
+        for caveat in sorted({row["caveat"] for row in outlook if "caveat" in row}):
+            yield from _wrapped(caveat, width)
         yield ""
     for line in (*(f"note: {each}" for each in lost_parts(choices)), *_licence(plan), *_estimates(document)):
         yield from _wrapped(line, width)

@@ -25,7 +25,7 @@ from fedward_imaging.datasets.splits.members import candidate_of, check_consent_
 from fedward_imaging.datasets.splits.notices import notices_of
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases
 from fedward_imaging.datasets.splits.set_aside import set_aside
-from fedward_imaging.datasets.splits.split import declared_splits, shared_lots, split_cases
+from fedward_imaging.datasets.splits.split import declared_splits, shared_lots, split_cases, without_unscorable_groups
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_imaging.datasets.unnamed import with_names_of_model
 from fedward_imaging.datasets.unread.search import Unread, find_unread, misnamed_description
@@ -291,6 +291,8 @@ class Dataset:
             splits = [TEST if each.is_usable else "" for each in checked]
         else:
             splits = split_cases(self.folder, checked, data, self.selection.seed, drawn_with, self.selection.min_cases)
+            if self.selection.fits_split_to_classes:
+                splits = without_unscorable_groups(self.folder, patients, splits, self.selection.min_cases)
         return CheckedDataset(
             self, list(map(PlacedCase, checked, patients, splits)), near_copies.with_splits(splits), drawn_with
         )

@@ -51,6 +51,14 @@ class Selection:
     searches_near_copies: bool = True
     min_cases: int = 0
 
+    @property
+    def fits_split_to_classes(self) -> bool:
+        """Whether a drawn group trains if its classes are too small for `min_cases`."""
+        if not self.joins_near_copies:
+            # In a private job, one patient's class must not decide whether others train.
+            return False
+        return self.data.fits_split and bool(self.targets) and self.min_cases > 1
+
     @classmethod
     def for_job(cls, plan: Plan, *, is_external: bool = False, min_cases: int = 0) -> Selection:
         """Return the settings with which a site opens its dataset for the job with this plan.

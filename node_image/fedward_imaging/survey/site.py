@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -45,6 +47,7 @@ from fedward_imaging.survey.measurements import Measurement, measure, with_fewer
 from fedward_imaging.survey.plausibility import implausible, lost_geometry
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
 from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.datasets.fitted_split import has_small_class
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -100,6 +103,8 @@ class Survey:
         class_patients: the patients of `statistics` by target and class, including classes that must not be named.
         split: the number of patients in each split, which stays at the site too.
         declared_split: the same by the dataset's own split, whatever the job.
+        with_small_class: the held-out splits in which a class has fewer than `min_cases` patients.
+        content_digest: a hash of the usable cases with their patients, scans, labels and declared splits.
     """
 
     inspection: Inspection
@@ -119,6 +124,8 @@ class Survey:
     near_copies: NearCopies = field(default_factory=NearCopies)
     split: SplitSizes | None = None
     declared_split: DeclaredSplit | None = None
+    with_small_class: frozenset[str] = frozenset()
+    content_digest: str | None = None
 
 
 def survey(
@@ -204,7 +211,8 @@ def survey(
     notices += class_notices(counted, members, min_cases)
     if any_task and not (targets or folder.has_masks or folder.declared_targets):
         notices += _unread_annotations(root)
-    if any_task and folder.has_masks and (classified := _classes_beside(root, data.format)):
+    classified = _classes_beside(root, data.format) if any_task and folder.has_masks else None
+    if classified:
         counted, members = classes_beside_masks(classified, members, min_cases)
         folder = _with_table_of(folder, classified)
     try:
@@ -238,8 +246,31 @@ def survey(
         near_copies=checked.near_copies,
         split=SplitSizes(sizes[TRAINING], sizes[VALIDATION], sizes[TEST]),
         declared_split=_count_declared(checked, declared),
+        with_small_class=_splits_with_small_class(checked, min_cases),
+        content_digest=_digest_content(checked, classified),
         declared_tests=sum(each.is_usable and each.case.name in tests for each in checked.read),
     )
+
+
+def _splits_with_small_class(checked: CheckedDataset[_Measured], min_cases: int) -> frozenset[str]:
+    found = set()
+    for split in (VALIDATION, TEST):
+        cases = [(each.patient, each.case.classes) for each in checked.used if each.split == split]
+        if has_small_class(cases, min_cases):
+            found.add(split)
+    return frozenset(found)
+
+
+def _digest_content(checked: CheckedDataset[_Measured], classified: Folder | None) -> str:
+    """Hash all that decides whom a job holds out, and their scores. `classified` has the classes beside masks."""
+    entries: list[object] = []
+    for each in checked.cases:
+        # An unusable case takes part in the draw, so its name counts too.
+        content = (each.checked.content, dict(each.case.classes)) if each.checked.is_usable else None
+        entries.append((each.case.name, each.patient, each.case.side, content))
+    if classified:
+        entries += [(case.name, case.patient, case.side, dict(case.classes)) for case in classified.cases]
+    return hashlib.sha256(json.dumps(entries, sort_keys=True).encode()).hexdigest()
 
 
 def _count_declared(checked: CheckedDataset[_Measured], declared: Sequence[DeclaredCase]) -> DeclaredSplit:

@@ -170,6 +170,7 @@ def counts_of(state: Path, datasets: Collection[str]) -> list[CohortCounts]:
             validation=cohort.patients("validation"),
             test=cohort.patients("test"),
             is_intact=is_held_out_intact(cohort),
+            fixed_at=record.fixed_at.timestamp(),
         )
         found.append(counts)
     return found

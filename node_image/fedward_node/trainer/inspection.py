@@ -115,6 +115,7 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
         found.small_groups,
         declares_patients=found.declares_patients,
         declared_split=found.declared_split,
+        content_digest=found.content_digest,
         size=DatasetSize.of(found.statistics) if found.statistics and not with_statistics else None,
     )
 

@@ -488,6 +488,15 @@ class LastStatistics(Resource):
     )
 
 
+class DatasetContent(Resource):
+    """Shows whether a patient, scan or label has changed since an earlier job."""
+
+    digest: Annotated[
+        str, StringConstraints(pattern=r"^[0-9a-f]{64}$"), Field(description="Digest of all cases, scans and labels")
+    ]
+    since: Timestamp = Field(description="Time of the first inspection that found this content")
+
+
 class InspectedDataset(Resource):
     """Result of the inspection of a dataset."""
 
@@ -519,6 +528,7 @@ class InspectedDataset(Resource):
     reason: CamelCase | None = Field(None, description="Why there is no current result")
     message: Sentence | None = Field(None, description="The reason in a sentence")
     size: DatasetSize | None = Field(None, description="Size of a dataset that shares no statistics; never shared")
+    content: DatasetContent | None = Field(None, description="Since when the cases are unchanged; never shared")
 
 
 class SitePolicyStatus(Resource):

@@ -182,6 +182,7 @@ class SiteOutlookDict(TypedDict, total=False):
     training: str
     validation: str
     test: str
+    caveat: str
 
 
 @final
@@ -374,3 +375,4 @@ class InspectedDatasetDict(TypedDict, total=False):
     reason: str
     message: str
     size: dict[str, Any]
+    content: dict[str, Any]

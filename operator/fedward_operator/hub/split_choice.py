@@ -40,7 +40,7 @@ def choose_fitted_split(
     else:
         has_min_cases = any(min_cases[site] > 1 for site in training_sites(min_cases, spec.evaluation))
         is_fitted = spec.model.auto is not None and has_min_cases
-        reason = "no score of fewer than minCases patients can leave, so a smaller group grows or trains"
+        reason = "a group that is too small to be scored under minCases grows or trains"
     if not is_fitted:
         return job, ()
     data = spec.data.model_copy(update={"fit_split": True})

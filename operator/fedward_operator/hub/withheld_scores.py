@@ -15,9 +15,14 @@ from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan, secure_quorum
 from fedward_protocol.text import listed
 
-_CERTAIN = 0.99
+_CERTAIN = 0.999
 _LIKELY = 0.5
 _MOST_REGIONS = 3
+_FEW_OF_A_CLASS = "too few of a class"
+_ASSUMPTION = (
+    "This forecast cannot see a split that a dataset declares, or that a hospital keeps from an approved study or an "
+    "earlier job. Where there is one, the answers are unknown."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,15 +69,18 @@ class Outlook:
         """Return the table of sites; it is empty if no site is known to have a `minCases`."""
         if not self._is_limited:
             return []
-        return [
-            SiteOutlookDict(
+        rows = []
+        for name in self._plan.sites:
+            row = SiteOutlookDict(
                 site=name,
                 training=str(self.answer(name, "training")),
                 validation=str(self.answer(name, "validation")),
                 test=str(self.answer(name, "test")),
             )
-            for name in self._plan.sites
-        ]
+            if name in self._sites and self._sites[name].counted is None:
+                row["caveat"] = _ASSUMPTION
+            rows.append(row)
+        return rows
 
     def warnings(self) -> list[str]:
         """Return the warnings about sites that cannot train or will withhold scores, the gravest first."""
@@ -115,8 +123,8 @@ class Outlook:
                 return Answer("unlikely", "keeps its earlier split")
             return Answer("no", self._describe_lack(name, split))
         if split == "training":
-            return Answer("yes")
-        return self._answer_by_labels(site, size)
+            return Answer("probably" if site.earlier else "yes")
+        return self._answer_by_labels(site, split, size)
 
     def _uses(self, name: str, split: Split) -> bool:
         if split == "test":
@@ -134,19 +142,28 @@ class Outlook:
         data = self._plan.data
         drawn = SiteSize(site.patients, site.min_cases).sizes(data)
         if site.sizes(data) == drawn:
-            return describe_lack(site.count_lacking(split, data))
+            # Whether that many suffice for a classifier depends on their classes.
+            is_lower_bound = data.has_classes and split != "training"
+            return describe_lack(site.count_lacking(split, data), is_lower_bound=is_lower_bound)
         # The split does not follow from the fractions, so further patients may not reach the group that lacks them.
         sizes = site.sizes(data)
         if sizes.training < site.smallest_group:
             split = "training"
+        elif data.has_classes and data.fits_split and not getattr(sizes, split):
+            return _FEW_OF_A_CLASS
         return f"its {split} split {describe_lack(site.smallest_group - getattr(sizes, split))}"
 
-    def _answer_by_labels(self, site: SiteSize, size: int) -> Answer:
+    def _answer_by_labels(self, site: SiteSize, split: Split, size: int) -> Answer:
         data = self._plan.data
         has_noise = self._plan.evaluation.noise is not None
-        chance = chance_of_scores(site, size, data, has_noise=has_noise)
+        needs_classes = data.has_classes and site.min_cases > 1 and not has_noise
+        if needs_classes and not site.knows_classes(data):
+            return Answer("unknown", "depends on its classes")
+        if needs_classes and split in (site.with_small_class or ()):
+            return Answer("no", _FEW_OF_A_CLASS)
+        chance = chance_of_scores(site, split, size, data, has_noise=has_noise)
         if chance < _LIKELY:
-            return Answer("unlikely", "too few of a class" if data.has_classes else "too few with a label")
+            return Answer("unlikely", _FEW_OF_A_CLASS if data.has_classes else "too few with a label")
         by_region = {} if has_noise else chances_of_regions(site, size, data)
         rare = tuple(region for region, each in by_region.items() if each < _LIKELY)
         is_certain = chance >= _CERTAIN and site.earlier is None
@@ -200,7 +217,7 @@ class Outlook:
         if split == "test" or not plan.rounds.count:
             return f"the job ends without a {split} result"
         if len(plan.training.penalties or ()) > 1:
-            return "the final model has the last of training.penalties, and may overfit"
+            return "the final model has the middle one of training.penalties, and no tuned threshold"
         if plan.data.has_classes:
             return "the final model is that of the last round, without a tuned threshold"
         return "the final model is that of the last round"
@@ -228,9 +245,10 @@ class Outlook:
         return " unless a site has its own or an earlier split"
 
 
-def describe_lack(patients: int) -> str:
-    """Return "lacks 2 patients"."""
-    return "lacks 1 patient" if patients == 1 else f"lacks {patients:,} patients"
+def describe_lack(patients: int, *, is_lower_bound: bool = False) -> str:
+    """Return "lacks 2 patients", or "lacks at least 2 patients"."""
+    lacks = "lacks at least" if is_lower_bound else "lacks"
+    return f"{lacks} 1 patient" if patients == 1 else f"{lacks} {patients:,} patients"
 
 
 def shared_sizes(statistics: Mapping[str, Statistics], min_cases: Mapping[str, int]) -> dict[str, SiteSize]:

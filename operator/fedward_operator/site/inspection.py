@@ -16,6 +16,7 @@ from fedward_operator import conditions, naming, reasons
 from fedward_operator.api import deprecated
 from fedward_operator.api.policy import (
     Dataset,
+    DatasetContent,
     InspectedDataset,
     LastStatistics,
     SharedDataset,
@@ -148,7 +149,18 @@ def _held(dataset: Dataset, result: InspectedDataset, seen: ObservedDatasets) ->
     basis = basis_of(dataset, "", seen.min_cases)
     min_cases = dataset.min_cases(seen.min_cases)
     last = last_statistics(dataset, seen.before.get(dataset.name), seen.stored, basis, min_cases)
+    result = _with_known_content(result, seen.before.get(dataset.name))
     return hold_statistics(result, last, basis, min_cases, volume_digest(dataset), seen.renewal)
+
+
+def _with_known_content(result: InspectedDataset, before: InspectedDataset | None) -> InspectedDataset:
+    """Keep the time since which a dataset is unchanged, also while an inspection is under way or has failed."""
+    if before is None or before.content is None:
+        return result
+    is_unchanged = result.content is not None and result.content.digest == before.content.digest
+    if is_unchanged or result.cases is None:
+        return result.model_copy(update={"content": before.content})
+    return result
 
 
 def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: ObservedDatasets) -> _Step:
@@ -237,6 +249,7 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
         declares_patients=report.declares_patients,
         declared_split=report.declared_split,
         size=report.size,
+        content=DatasetContent(digest=report.content_digest, since=at) if report.content_digest else None,
         labelled=found.labelled,
         complete=found.complete,
         problems=found.problems or None,

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Iterable
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.patient_split import rank_for_test
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.split_sizes import SplitSizes, fit_sizes
+from fedward_protocol.plan.data import Data
+
+ClassifiedCases = Iterable[tuple[str, Mapping[str, str]]]
+"""For each case, its patient and its class by target."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,13 +26,14 @@ class DrawnPatient:
 
 
 def fit_split(
-    patients: Iterable[DrawnPatient], declared: Collection[object], min_cases: int, seed: int
+    patients: Iterable[DrawnPatient], declared: Collection[object], data: Data, min_cases: int, seed: int
 ) -> dict[str, Part]:
     """Return the new split of each group that has to move, so that the splits get the sizes of `fit_sizes`.
 
     Args:
         patients: The patients as they were drawn. Repeated entries count once.
         declared: The names of the splits that the dataset declares. Their patients stay held out.
+        data: The `data` section of the job.
         min_cases: The `minCases` of the hospital's policy.
         seed: The seed of the split.
     """
@@ -36,7 +42,7 @@ def fit_split(
     validation = Counter(each.group for each in distinct if each.split == "validation")
     test = Counter(each.group for each in distinct if each.split == "test")
     drawn = SplitSizes(training.total(), validation.total(), test.total())
-    fitted = fit_sizes(drawn, min_cases, keeps_validation="validation" in declared, keeps_test="test" in declared)
+    fitted = fit_sizes(drawn, data, min_cases, keeps_validation="validation" in declared, keeps_test="test" in declared)
 
     moves: dict[str, Part] = {}
     if not fitted.validation:
@@ -50,6 +56,32 @@ def fit_split(
     else:
         moves.update(dict.fromkeys(test, "training"))
     return moves
+
+
+def has_scorable_class(cases: ClassifiedCases, min_cases: int) -> bool:
+    """Return whether the gateway can release the scores of at least one class of these held-out cases.
+
+    If not, a drawn group trains as a whole. The hub learns the same from that as from the withheld scores. Drawing
+    further patients until each class is large enough would instead reveal the class of the last one.
+    """
+    return any(_are_classes_large(cases, min_cases))
+
+
+def has_small_class(cases: ClassifiedCases, min_cases: int) -> bool:
+    """Return whether a class has so few of these held-out cases that the gateway withholds all means."""
+    return not all(_are_classes_large(cases, min_cases))
+
+
+def _are_classes_large(cases: ClassifiedCases, min_cases: int) -> Iterator[bool]:
+    """Yield for each class that occurs whether enough patients have it, and either none or enough have another."""
+    by_target: defaultdict[str, defaultdict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+    for patient, classes in cases:
+        for target, name in classes.items():
+            by_target[target][name].add(patient)
+    for by_class in by_target.values():
+        for name, positives in by_class.items():
+            negatives = set().union(*(patients for other, patients in by_class.items() if other != name))
+            yield not is_small_group(len(positives), min_cases, others=len(negatives))
 
 
 def _next_for_test(training: Counter[str], wanted: int, min_cases: int, seed: int) -> list[str]:

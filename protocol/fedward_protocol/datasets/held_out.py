@@ -43,6 +43,7 @@ class CohortCounts:
         job: The job's namespace and name.
         patients: All patients whom the job found, including those whom it did not use.
         is_intact: No held-out case has left or changed since the cohort was fixed.
+        fixed_at: The Unix time at which the cohort was fixed; 0 if it is not known.
     """
 
     job: str
@@ -52,6 +53,7 @@ class CohortCounts:
     validation: int
     test: int
     is_intact: bool = True
+    fixed_at: float = 0.0
 
 
 def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes, *, is_external: bool) -> list[Part]:

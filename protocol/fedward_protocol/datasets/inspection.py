@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -133,6 +134,7 @@ class Report:
         declares_patients: whether the dataset declares each case's patient; None from a trainer image before 0.7.
         declared_split: the patients by the dataset's own split; None from a trainer image before 0.10.
         size: the number and size of the scans, if no statistics were requested; None before 0.10.
+        content_digest: a hash of all cases with their scans and labels; None before 0.10.
     """
 
     inspection: Inspection
@@ -144,6 +146,7 @@ class Report:
     declares_patients: bool | None = None
     declared_split: DeclaredSplit | None = None
     size: DatasetSize | None = None
+    content_digest: str | None = None
 
     def parts(self) -> list[str]:
         """Serialise the report, and cut the text into pieces that each fit a Kubernetes termination message.
@@ -160,7 +163,8 @@ class Report:
             groups += ("\n" if self.opt_outs else "\n\n") + json.dumps(self.declares_patients)
             if self.declared_split is not None:
                 groups += f"\n{self.declared_split.model_dump_json(exclude_defaults=True)}"
-                groups += f"\n{self.size.model_dump_json()}" if self.size else ""
+                size = self.size.model_dump_json() if self.size else ""
+                groups += f"\n{size}\n{self.content_digest or ''}".rstrip("\n")
         if len(text) + len(packed) + len(groups) <= REPORT_PARTS * LONGEST_REPORT:
             text += packed
         text += groups
@@ -169,7 +173,7 @@ class Report:
     @classmethod
     def read(cls, text: str) -> Report | None:
         """Parse the concatenated termination messages of an inspection, which may hold only counts; None if invalid."""
-        first, second, third, fourth, fifth, sixth, seventh, eighth, *_ = text.split("\n") + [""] * 7
+        first, second, third, fourth, fifth, sixth, seventh, eighth, ninth, *_ = text.split("\n") + [""] * 8
         inspection = Inspection.read(first)
         if inspection is None:
             return None
@@ -198,7 +202,16 @@ class Report:
             size = None
         statistics = unpack_statistics(third)
         return cls(
-            inspection, known, statistics, patients, small_groups, opt_outs, declares_patients, declared_split, size
+            inspection,
+            known,
+            statistics,
+            patients,
+            small_groups,
+            opt_outs,
+            declares_patients,
+            declared_split,
+            size,
+            content_digest=ninth if re.fullmatch("[0-9a-f]{64}", ninth) else None,
         )
 
 

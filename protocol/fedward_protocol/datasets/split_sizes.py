@@ -10,6 +10,7 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import Count
 from fedward_protocol.plan.base import Frozen
 from fedward_protocol.plan.data import Data
+from fedward_protocol.tasks import task_of_job
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,8 @@ class DeclaredSplit(Frozen):
 def split_sizes(patients: int, data: Data, min_cases: int = 0, declared: DeclaredSplit | None = None) -> SplitSizes:
     """Return the sizes of the split that a new job has at a training site.
 
-    They are exact unless the dataset has near-duplicates, unusable cases or opt-outs.
+    They are exact unless the dataset has near-duplicates, unusable cases or opt-outs. A classifier's drawn group can
+    also train because of its classes; see `fitted_split`.
 
     Args:
         patients: The number of the site's patients.
@@ -65,31 +67,41 @@ def split_sizes(patients: int, data: Data, min_cases: int = 0, declared: Declare
     sizes = SplitSizes(training, validation + declared.validation, test)
     if not data.fits_split:
         return sizes
-    return fit_sizes(sizes, min_cases, keeps_validation=declared.validation > 0, keeps_test=declared.test > 0)
+    return fit_sizes(sizes, data, min_cases, keeps_validation=declared.validation > 0, keeps_test=declared.test > 0)
 
 
 def fit_sizes(
-    drawn: SplitSizes, min_cases: int, *, keeps_validation: bool = False, keeps_test: bool = False
+    drawn: SplitSizes, data: Data, min_cases: int, *, keeps_validation: bool = False, keeps_test: bool = False
 ) -> SplitSizes:
     """Resize the held-out groups whose scores could not leave the site, as `data.fitSplit` requests.
 
-    A test of at least half of `min_cases` grows to `min_cases`, provided that as many patients still train. Any other
-    undersized group trains. Only counts decide, so the sizes reveal nothing about a patient's scans or labels.
+    A test should have `min_cases` patients, and a classifier's three times as many. One of at least half that size
+    grows to it, provided that `min_cases` patients still train. Any other undersized group trains. Only counts decide,
+    so the sizes reveal nothing about a patient's scans or labels.
 
     Args:
         drawn: The sizes that follow from the job's fractions and the dataset's declarations.
+        data: The `data` section of the job.
         min_cases: The `minCases` of the hospital's policy.
         keeps_validation: Whether the validation patients are declared, and so must stay.
         keeps_test: Whether the test patients are declared.
     """
+    if min_cases <= 1:
+        return drawn
+    task = task_of_job(None, has_targets=bool(data.targets))
+    fewest = task.scored_groups * min_cases
+    wanted = task.grown_test_groups * min_cases
     validation = drawn.validation
-    if is_small_group(validation, min_cases) and not keeps_validation:
+    if is_small_group(validation, fewest) and not keeps_validation:
         validation = 0
     test = drawn.test
-    if is_small_group(test, min_cases) and not keeps_test:
-        is_half = 2 * test >= min_cases
-        can_still_train = drawn.patients - validation - min_cases >= min_cases
-        test = min_cases if is_half and can_still_train else 0
+    if is_small_group(test, wanted) and not keeps_test:
+        is_half = 2 * test >= wanted
+        can_still_train = drawn.patients - validation - wanted >= min_cases
+        if is_half and can_still_train:
+            test = wanted
+        elif test < fewest:
+            test = 0
     return SplitSizes(drawn.patients - validation - test, validation, test)
 
 

@@ -176,8 +176,8 @@ class Data(Frozen):
         Annotated[
             bool,
             Field(
-                description="Hold out no drawn group below a site's minCases: a test of at least half of it grows, "
-                "and any other such group trains. Folds and declared splits stay. model.auto sets it"
+                description="Hold out no drawn group that is too small to be scored under a site's minCases: it "
+                "grows or trains. Folds and declared splits stay. model.auto sets it"
             ),
             AppliesTo(bundles=False),
         ]

@@ -379,9 +379,8 @@ spec:
                     maxLength: 64
                   fitSplit:
                     type: boolean
-                    description: 'Hold out no drawn group below a site''s minCases: a test of at least half of it grows, and
-                      any other such group trains. Folds and declared splits stay. model.auto sets it. Your own MONAI bundle
-                      ignores it'
+                    description: 'Hold out no drawn group that is too small to be scored under a site''s minCases: it grows
+                      or trains. Folds and declared splits stay. model.auto sets it. Your own MONAI bundle ignores it'
               sites:
                 type: object
                 description: Participating sites
@@ -778,7 +777,8 @@ spec:
                   penalties:
                     type: array
                     description: 'L2 penalties of a classifier''s linear head, strongest first; each gets an equal share of
-                      the rounds, and the model that is best on the validation patients is kept. Task: classification'
+                      the rounds, and the model that is best on the validation patients is kept, or else the middle one. Task:
+                      classification'
                     minItems: 1
                     maxItems: 32
                     items:
@@ -1617,6 +1617,10 @@ spec:
                     test:
                       type: string
                       description: Whether its test scores can leave
+                      maxLength: 2048
+                    caveat:
+                      type: string
+                      description: What the answers cannot take into account
                       maxLength: 2048
               sites:
                 type: array

@@ -1528,6 +1528,21 @@ spec:
                           description: Median share of a scan that this box covers
                           minimum: 0
                           maximum: 1
+                    content:
+                      type: object
+                      description: Since when the cases are unchanged; never shared
+                      required:
+                      - digest
+                      - since
+                      properties:
+                        digest:
+                          type: string
+                          description: Digest of all cases, scans and labels
+                          pattern: ^[0-9a-f]{64}$
+                        since:
+                          type: string
+                          description: Time of the first inspection that found this content
+                          pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               inheritsRules:
                 type: boolean
                 description: True if datasets inherit single rules; before 0.9, their sections replaced the policy's

@@ -14,7 +14,7 @@ from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, C
 from fedward_imaging.datasets.near_copies.search import groups_of
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases, has_declared_patient
 from fedward_imaging.datasets.splits.split_files import follow_split_json
-from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
+from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split, has_scorable_class
 from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.plan import Data, Fold
 from fedward_protocol.reasons import RefusedError
@@ -94,8 +94,22 @@ def split_cases(
     drawn = [
         DrawnPatient(entry.patient, lot.patient, split) for entry, lot, split in zip(entries, lots, splits, strict=True)
     ]
-    moves = fit_split(drawn, {case.side for case in folder.cases}, min_cases, seed)
+    moves = fit_split(drawn, {case.side for case in folder.cases}, data, min_cases, seed)
     return [moves.get(each.group, each.split) if each.split else "" for each in drawn]
+
+
+def without_unscorable_groups(
+    folder: Folder, patients: Sequence[str], splits: Sequence[str], min_cases: int
+) -> list[str]:
+    """Move a classifier's drawn validation or test patients to training if no class of theirs could be scored."""
+    declared = {case.side for case in folder.cases}
+    placed = list(zip(folder.cases, patients, splits, strict=True))
+    unscorable = set()
+    for held_out in {VALIDATION, TEST} - declared:
+        cases = [(patient, case.classes) for case, patient, split in placed if split == held_out]
+        if not has_scorable_class(cases, min_cases):
+            unscorable.add(held_out)
+    return [TRAINING if split in unscorable else split for split in splits]
 
 
 def _join_lots(

@@ -80,6 +80,7 @@ class SiteOutlook(Resource):
     training: Sentence = Field(description="Whether it can train")
     validation: Sentence = Field(description="Whether its validation scores can leave")
     test: Sentence = Field(description="Whether its test scores can leave")
+    caveat: Sentence | None = Field(None, description="What the answers cannot take into account")
 
 
 class SiteEstimateInStatus(Resource):

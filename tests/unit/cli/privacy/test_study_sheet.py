@@ -16,6 +16,9 @@ from fedward_operator.api.policy import InspectedDataset
 from fedward_protocol.datasets.held_out import CohortCounts
 from fedward_protocol.plan import Data, JobIdentity
 
+INSPECTED_AT = 86400
+CONTENT = {"digest": "c" * 64, "since": "1970-01-02T00:00:00Z"}
+
 
 def job(plan=None, last_day="2999-12-31", approval="manual", **privacy):
     rules = policy(approval=approval, privacy=privacy)
@@ -118,12 +121,30 @@ def test_the_signer_reads_if_a_held_out_group_can_differ_by_a_few_patients(then,
     earlier = JobIdentity(namespace="research", name="earlier", uid="uid-of-earlier")
     reviewed = replace(
         job(plan_for(data=Data(dataset="brats", **{"test_fraction": 0.2} | data)), minCases=5),
-        inspected=InspectedDataset(name="brats", basis="0" * 32, patients=patients),
-        earlier_cohorts=(CohortCounts("research/earlier", earlier.uid, sum(then), *then),),
+        inspected=InspectedDataset(name="brats", basis="0" * 32, patients=patients, content=CONTENT),
+        earlier_cohorts=(CohortCounts("research/earlier", earlier.uid, sum(then), *then, fixed_at=INSPECTED_AT + 60),),
         other_plans=(plan_for(job=earlier),),
     )
     assert any("research/earlier" in each for each in review(reviewed).open_points) == is_warned
-    assert any("replaced" in each for each in review(reviewed).open_points) != is_warned
+    assert any("last daily" in each for each in review(reviewed).open_points) != is_warned
+
+
+@pytest.mark.parametrize("content", [CONTENT, None])
+def test_the_signer_reads_if_a_patient_may_have_been_replaced(content):
+    reviewed = replace(
+        job(plan_for(data=Data(dataset="brats", test_fraction=0.2)), minCases=5),
+        inspected=InspectedDataset(name="brats", basis="0" * 32, patients=50, content=content),
+        earlier_cohorts=(CohortCounts("research/earlier", "earlier", 50, 30, 10, 10, fixed_at=INSPECTED_AT - 60),),
+    )
+    assert any("research/earlier" in each for each in review(reviewed).open_points)
+
+
+def test_a_job_that_has_begun_shows_the_split_that_it_inherited():
+    reviewed = job(minCases=5)
+    own = CohortCounts("research/job", reviewed.plan.job.uid, 50, 45, 0, 5)
+    inspected = InspectedDataset(name="brats", basis="0" * 32, patients=50)
+    page = review(replace(reviewed, inspected=inspected, earlier_cohorts=(own,)))
+    assert "45 for training, 0 for validation and 5" in dict(page.facts)["Your split"]
 
 
 @pytest.mark.parametrize(("cohorts", "is_unknown"), [(None, True), ((), False)])

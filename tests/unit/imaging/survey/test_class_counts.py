@@ -106,3 +106,16 @@ def test_sites_are_compared_by_their_classes(tmp_path, north, south, codes):
     folders = {"north": site(tmp_path / "north", grade=north), "south": site(tmp_path / "south", Grade=south)}
     statistics = {name: survey(folder, targets={"grade": ()}).statistics for name, folder in folders.items()}
     assert [asdict(each)["code"] for each in compare_sites(statistics)] == codes
+
+
+def test_a_replaced_patient_scan_or_class_changes_the_digest_of_the_content(tmp_path):
+    def digest(root):
+        return survey(root, any_task=True).content_digest
+
+    root = site(tmp_path / "site", patient="1234", diagnosis="aabb")
+    first = digest(root)
+    assert digest(site(root, patient="1235", diagnosis="aabb")) != first
+    assert digest(site(root, patient="1234", diagnosis="abab")) != first
+    assert digest(site(root, patient="1234", diagnosis="aabb")) == first
+    (pictures(tmp_path, ["other.png"]) / "other.png").replace(root / "site000.png")
+    assert digest(root) != first

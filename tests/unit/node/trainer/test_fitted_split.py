@@ -2,8 +2,10 @@
 
 import json
 from collections import Counter
+from dataclasses import replace
 
 import pytest
+from tests.unit.imaging.datasets import classified_sites
 from tests.unit.imaging.datasets.sites import nnunet
 from tests.unit.node.factories import SITE, make_plan
 
@@ -47,6 +49,26 @@ def splits_of_task(root, plan):
 )
 def test_an_undersized_group_grows_or_trains(patients, min_cases, test_fraction, expected):
     assert split_sizes(patients, plan_with(test_fraction=test_fraction).data, min_cases) == SplitSizes(*expected)
+
+
+@pytest.mark.parametrize(
+    ("patients", "expected"), [(16, (16, 0, 0)), (37, (37, 0, 0)), (38, (23, 0, 15)), (48, (23, 10, 15))]
+)
+def test_a_classifiers_groups_have_room_for_two_classes(patients, expected):
+    assert split_sizes(patients, plan_with(targets=[{"name": "diagnosis"}]).data, 5) == SplitSizes(*expected)
+
+
+@pytest.mark.parametrize(("is_private", "expected"), [(False, {0, 15}), (True, {15})])
+def test_a_diagnosis_moves_a_whole_group_or_nobody_and_in_a_private_job_nobody(tmp_path, is_private, expected):
+    data = plan_with(targets=[{"name": "diagnosis"}]).data
+    selection = Selection(data, targets=data.wanted_classes, min_cases=5)
+    selection = replace(selection, joins_near_copies=not is_private)
+    tests = set()
+    for malignant in range(2, 22, 3):
+        root = classified_sites.site(tmp_path / "site", diagnosis="m" * malignant + "b" * (40 - malignant))
+        used = open_dataset(root, selection).assume_usable().used
+        tests.add(frozenset(each.patient for each in used if each.split == "test"))
+    assert sorted(map(len, tests)) == sorted(expected)
 
 
 def test_a_task_and_a_program_add_the_same_patients_to_the_drawn_test(tmp_path):
@@ -98,4 +120,4 @@ def test_a_fold_keeps_its_patients(tmp_path):
 def test_near_duplicates_move_together_and_leave_enough_patients_to_train(groups, moves):
     patients = [DrawnPatient(str(number), group, "training") for number, group in enumerate(groups)]
     patients += [DrawnPatient(name, "t", "test") for name in "xyz"]
-    assert fit_split(patients, (), min_cases=5, seed=0) == moves
+    assert fit_split(patients, (), plan_with().data, min_cases=5, seed=0) == moves

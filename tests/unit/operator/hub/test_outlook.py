@@ -7,11 +7,14 @@ from random import Random
 
 import pytest
 from tests.unit.autoconfig import factories
+from tests.unit.imaging.datasets import classified_sites
 
 import fedward
 from fedward.job_file import Job
-from fedward.splits import divide
+from fedward.splits import by_part, divide
 from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.small_sites import SiteSize
+from fedward_imaging.survey import survey
 from fedward_node.gateway.calls.relay import check_training_size
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.scores.evaluations import release
@@ -23,6 +26,7 @@ from fedward_operator.hub.planning import configured, resolve
 from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, with_earlier_splits
 from fedward_protocol.datasets.statistics import LabelStatistics
 from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -49,7 +53,7 @@ def plan_at_hub(sites, min_cases, versions=(), earlier=None, **given):
     return plan, Outlook(plan, sizes)
 
 
-def run_site(folder, plan, name, patients, min_cases, malignant=0):
+def run_site(folder, plan, name, patients, min_cases, malignant=0, split=None):
     """Split and score a site's patients, and return the splits that its gateway lets contribute."""
     now = datetime.now(UTC)
     token = JobToken(
@@ -67,7 +71,7 @@ def run_site(folder, plan, name, patients, min_cases, malignant=0):
         min_cases=min_cases,
     )
     job = Job(plan.model_dump(mode="json", by_alias=True), name, (), folder, min_cases=min_cases)
-    split = divide(list(range(patients)), [f"{name}{number}" for number in range(patients)], job)
+    split = split or divide(list(range(patients)), [f"{name}{number}" for number in range(patients)], job)
     try:
         check_training_size(token, len(split.training), Cohorts(folder, audit=None))
     except RefusedError:
@@ -110,6 +114,7 @@ def test_the_table_equals_what_the_gateways_release(tmp_path, seed):
     able = 0
     for row, count, least in zip(outlook.rows(), patients, min_cases, strict=True):
         name = row.pop("site")
+        assert row.pop("caveat")
         contributed = run_site(tmp_path, plan, name, count, least)
         able += "training" in contributed
         assert {split for split, answer in row.items() if answer == "yes"} == contributed
@@ -125,7 +130,7 @@ def test_the_table_equals_what_the_gateways_release(tmp_path, seed):
 @pytest.mark.heavy
 def test_a_classifiers_answers_are_as_sure_as_they_sound(tmp_path):
     random = Random(0)
-    sites = [(count, round(count * random.uniform(0.3, 0.5))) for count in range(20, 200, 5)]
+    sites = [(count, round(count * random.uniform(0.1, 0.5))) for count in range(20, 220, 5)]
     plan, outlook = plan_at_hub([with_diagnoses(*each) for each in sites], [5] * len(sites), data=CLASSIFIER)
     outcomes = Counter()
     for name, (patients, malignant) in factories.named(sites).items():
@@ -135,6 +140,41 @@ def test_a_classifiers_answers_are_as_sure_as_they_sound(tmp_path):
     assert outcomes["yes", True] > outcomes["yes", False] == outcomes["no", True] == 0
     assert outcomes["probably", True] > outcomes["probably", False]
     assert outcomes["unlikely", True] < outcomes["unlikely", False]
+
+
+@pytest.mark.heavy
+def test_a_classifier_holds_out_only_groups_that_are_scored_and_its_table_says_which(tmp_path):
+    answers = Counter()
+    for seed in range(16):
+        random = Random(seed)
+        least = random.choice([2, 3, 5])
+        patients = random.randint(5 * least, 14 * least)
+        malignant = round(patients * random.uniform(0.25, 0.5))
+        plan, at_hub = plan_at_hub([with_diagnoses(patients, malignant)], [least], data=CLASSIFIER, seed=seed)
+        (name,) = plan.sites
+        diagnoses = ["malignant"] * malignant + ["benign"] * (patients - malignant)
+        root = classified_sites.site(tmp_path / str(seed) / "scan", diagnosis=diagnoses)
+        data = Data.model_validate(plan.data.model_dump(exclude={"modalities"}))
+        found = survey(root, data, seed=seed, min_cases=least, targets=data.wanted_classes)
+        parts = [part for _, part in found.sides]
+        split = by_part(list(range(patients)), parts)
+
+        contributed = run_site(tmp_path, plan, name, patients, least, malignant, split)
+        assert contributed == set(parts)
+        size = SiteSize(patients, least, found.statistics, found.split, with_small_class=found.with_small_class)
+        for part in ("validation", "test"):
+            answer = Outlook(plan, {name: size}).answer(name, part)
+            assert answer.verdict == ("yes" if part in contributed else "no")
+            assert at_hub.answer(name, part).verdict != ("no" if part in contributed else "yes")
+            answers[str(answer)] += 1
+    assert answers["yes"]
+    assert answers["no: too few of a class"]
+
+
+def test_a_site_that_shares_no_classes_is_promised_no_score():
+    plan, _ = plan_at_hub([with_diagnoses(200, 100)], [5], data=CLASSIFIER)
+    (name,) = plan.sites
+    assert Outlook(plan, {name: SiteSize(200, 5, with_tumours(200))}).answer(name, "test").verdict == "unknown"
 
 
 def test_a_linear_head_that_nobody_can_validate_gets_the_middle_penalty():

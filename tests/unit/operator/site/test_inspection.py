@@ -21,7 +21,8 @@ from fedward_operator.site.inspection import (
     refused_result,
 )
 from fedward_operator.site.membership import offer_of
-from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem
+from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem, Report
+from fedward_protocol.datasets.split_sizes import DeclaredSplit
 
 BRATS = Dataset.model_validate({"name": "brats", "volume": VOLUME})
 BASIS = basis_of(BRATS, "")
@@ -276,3 +277,13 @@ def test_a_refused_inspection_keeps_the_statistics_that_the_next_ones_are_compar
     result = refused_result(BRATS, "exceeded quota", seen([before]))
 
     assert (result.cases, result.last_statistics.packed, result.last_statistics.patients) == (None, "e30=", 9)
+
+
+@pytest.mark.parametrize(("digest", "since"), [("a" * 64, at(days=9)), ("b" * 64, at(seconds=1)), (None, None)])
+def test_the_time_of_the_last_change_outlasts_a_requested_inspection(digest, since):
+    before = InspectedDataset(name="brats", basis=BASIS, content={"digest": "a" * 64, "since": at(days=9)})
+    waiting = decide(seen([before], inspect="now")).results
+    report = Report(REPORT, patients=9, declares_patients=True, declared_split=DeclaredSplit(), content_digest=digest)
+    ended = job(basis_of(BRATS, "now"), ended=at(seconds=1))
+    (result,) = decide(seen(waiting, [ended], [pod("".join(report.parts()))], inspect="now")).results
+    assert (result.content and result.content.since) == since
