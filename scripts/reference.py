@@ -52,6 +52,19 @@ PLANNED_FIELDS = (
     "evaluation.maxMetrics",
 )
 """The fields of a job that exist for its plan to fill in. The reference folds them away, with the fields below them."""
+UNEXPANDED_FIELDS = {
+    "FederatedJob status": ("repeated", "duration", "choices", "dataWarnings", "outlook", "conditions"),
+    "FederatedSite status": ("conditions",),
+    "SiteJob status": ("approval", "approvedStudy", "coveredBy", "requeued", "disk", "conditions"),
+    "SitePolicy status": (
+        "datasets[].declaredSplit",
+        "datasets[].optOuts",
+        "datasets[].lastStatistics",
+        "datasets[].size",
+        "conditions",
+    ),
+}
+"""Objects that only operators write, by section. The reference leaves their inner fields to `kubectl explain`."""
 
 _FIELD_HEADER = ("field", "type", "meaning")
 _LEAST_REPEATED = 3
@@ -82,6 +95,7 @@ def _cell(text: str) -> str:
 def _resources() -> Iterator[str]:
     yield "# Custom resources"
     yield "All have `apiVersion: fedward.io/v1alpha1`. A required field is required only where its parent is set."
+    yield "For a status object whose fields are not listed, ask the cluster: `kubectl explain fjob.status.duration`."
     listed: dict[Rows, tuple[str, str]] = {}
     for kind in KINDS:
         spec = definition(kind)["spec"]
@@ -92,18 +106,28 @@ def _resources() -> Iterator[str]:
         for part in ("spec", "status"):
             heading = f"{kind.name} {part}"
             yield f"### {heading}"
+            if heading == "SiteJob spec":
+                yield "The hub derives it from the FederatedJob. Read it with `fedward review`."
+                continue
             rows = {row[0].strip("`"): row for row in _fields(schema["properties"][part], "")}
+            for path in UNEXPANDED_FIELDS.get(heading, ()):
+                _take(rows, _fields_below(path, rows))
             _link_repeated(rows, heading, listed)
+            _merge_inherited(rows)
             deprecated = _take(rows, [name for name, row in rows.items() if row[-1].startswith("Deprecated")])
             planned = []
             if (kind.name, part) == ("FederatedJob", "spec"):
-                yield "Most jobs need only some of these fields:"
-                yield _table(_FIELD_HEADER, [rows[name] for name in USUAL_FIELDS])
+                usual = ", ".join(rows[name][0] for name in USUAL_FIELDS)
+                yield f"[Most jobs](../how-to/cluster-job.md#submit-a-job) need only some of these fields: {usual}."
                 yield "#### All fields of a job"
                 planned = _take(rows, PLANNED_FIELDS)
             yield _table(_FIELD_HEADER, list(rows.values()))
             yield _folded("Fields that the plan fills in", planned)
             yield _folded("Deprecated fields", deprecated)
+
+
+def _fields_below(path: str, rows: dict[str, tuple[str, ...]]) -> list[str]:
+    return [name for name in rows if name.startswith((f"{path}.", f"{path}["))]
 
 
 def _link_repeated(rows: dict[str, tuple[str, ...]], heading: str, listed: dict[Rows, tuple[str, str]]) -> None:
@@ -116,7 +140,7 @@ def _link_repeated(rows: dict[str, tuple[str, ...]], heading: str, listed: dict[
     """
     # The shortest path keeps the fields, so that a dataset's rules refer to the policy's.
     for path in sorted(rows, key=lambda each: each.count(".")):
-        below = [name for name in rows if name.startswith((f"{path}.", f"{path}["))]
+        below = _fields_below(path, rows)
         if len(below) < _LEAST_REPEATED:
             continue
         content = tuple((name.removeprefix(path), *rows[name][1:]) for name in below)
@@ -129,6 +153,17 @@ def _link_repeated(rows: dict[str, tuple[str, ...]], heading: str, listed: dict[
         rows[path] = (field, kind, f"{meaning}. It has the fields of [`{original}` in {section}](#{anchor})")
         for name in below:
             del rows[name]
+
+
+def _merge_inherited(rows: dict[str, tuple[str, ...]]) -> None:
+    """Name the rules that a dataset shares with the policy in their parent's row, instead of repeating them."""
+    inherited = [name for name, row in rows.items() if row[-1] == "As in spec.privacy"]
+    if not inherited:
+        return
+    _take(rows, inherited)
+    names = ", ".join(f"`{name.rpartition('.')[2]}`" for name in inherited)
+    field, kind, meaning = rows["datasets[].privacy"]
+    rows["datasets[].privacy"] = (field, kind, f"{meaning}. These fields are as in `privacy`: {names}")
 
 
 def _take(rows: dict[str, tuple[str, ...]], fields: Sequence[str]) -> list[tuple[str, ...]]:
@@ -170,6 +205,7 @@ def _type(field: dict[str, Any]) -> str:
 def _commands() -> Iterator[str]:
     yield "# Commands"
     yield "Commands for clusters run `kubectl` with your kubeconfig; `kubectl fedward …` works too."
+    yield "`--namespace` or `-n` names the namespace of the job or site, and defaults to that of `kubectl`."
     yield _table(("exit code", "meaning"), EXIT_CODES)
     root: Any = typer.main.get_command(app)
     yield from _command("fedward", root, _parameters(root.commands["run"]))
@@ -184,6 +220,9 @@ def _command(path: str, command: Any, of_run: Rows) -> Iterator[str]:
         names = ", ".join(name for name, _ in shared)
         yield f"These parameters are those of [`fedward run`](#fedward-run): {names}."
         rows = [row for row in rows if row not in shared]
+    if namespace := [row for row in rows if row[0].startswith("`--namespace") and "kubectl" in row[1]]:
+        yield "It takes `--namespace`."
+        rows = [row for row in rows if row not in namespace]
     yield _table(("parameter", "meaning"), rows)
     for name, each in sorted(getattr(command, "commands", {}).items()):
         if not each.hidden:
