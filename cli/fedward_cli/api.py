@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -24,6 +24,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.local.compare import comparing
 from fedward_cli.local.compare.page import PAGE
+from fedward_cli.local.compare.run_warnings import bias_notes
 from fedward_cli.local.compare.trainings import with_fold
 from fedward_cli.local.compare.variants import choose_variants
 from fedward_cli.local.evaluation import evaluation_request
@@ -34,9 +35,12 @@ from fedward_cli.local.run import run_local, run_training
 from fedward_cli.prediction.results import PredictedClass, PredictedRegion, Prediction, Predictions
 from fedward_cli.records import REPORT, RESULT, ComparedScore, Result, read_result, read_rounds, scores_of
 from fedward_cli.report.data import overall_curves
-from fedward_cli.report.paired.tables import notes_on, summary_lines, tables_of
+from fedward_cli.report.paired.tables import notes_on, summary_parts, tables_of
+from fedward_cli.report.table import Table
 from fedward_cli.terminal import summary
-from fedward_cli.terminal.view import FewLines, Lines, View
+from fedward_cli.terminal.cautions import finding_line
+from fedward_cli.terminal.notebook import as_html
+from fedward_cli.terminal.view import FewLines, Lines, RecordingView, View
 from fedward_imaging.progress import ProgressLines, watched
 
 __all__ = [
@@ -64,7 +68,7 @@ _Outcome = TypeVar("_Outcome")
 
 
 class Measurement(TypedDict):
-    """A site's validation metric of the model after `round` rounds."""
+    """A dictionary with a site's validation metric after `round` rounds."""
 
     round: int
     site: str
@@ -74,7 +78,7 @@ class Measurement(TypedDict):
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """The results in a run's folder.
+    """The results in a run's folder. Print it, or end a notebook cell with it, to see its scores.
 
     Attributes:
         folder: the run's output folder, which `--out` or the argument `out` names.
@@ -86,7 +90,7 @@ class Run:
 
     @property
     def model(self) -> Path:
-        """The delivered weights, a safetensors file."""
+        """The final weights, a safetensors file."""
         return Folder(self.folder).model
 
     @property
@@ -95,7 +99,7 @@ class Run:
         return self.folder / REPORT
 
     def scores(self) -> list[dict[str, Any]]:
-        """Return the delivered model's scores and intervals, as rows with the fields of `records.Score`."""
+        """Return the final model's scores and 95% CIs, as rows with the fields of `records.Score`."""
         return [score.model_dump() for score in scores_of(self.result)]
 
     def history(self, *, overall: bool = False) -> list[Measurement]:
@@ -120,10 +124,16 @@ class Run:
             if mean.value is not None
         ]
 
+    def __str__(self) -> str:
+        return _as_text(summary.whole_summary(self.result, self.folder))
+
+    def _repr_html_(self) -> str:
+        return as_html(summary.whole_summary(self.result, self.folder))
+
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The results of `compare`. Printing it shows the table.
+    """The results of `compare`. Print it, or end a notebook cell with it, to see its table.
 
     Attributes:
         folder: the comparison's folder, which has the CSV tables and the SVG figures.
@@ -131,7 +141,7 @@ class Comparison:
         runs: the completed runs, by the name of their variant and their seed. A fold has a name such as
             `pooled-fold-2`.
         warnings: the warnings of these runs, and why a run or a case is missing from the scores.
-        healthy: the false alarms of the splits and sites that have no score, because nothing is drawn there.
+        healthy: the false-positive rates of the splits and sites whose ground truth is empty in all cases.
         changes: sentences on what the variants differ in besides their own settings.
     """
 
@@ -148,9 +158,17 @@ class Comparison:
         return self.folder / PAGE
 
     def __str__(self) -> str:
+        return _as_text(self._summary())
+
+    def _repr_html_(self) -> str:
+        return as_html(self._summary())
+
+    def _summary(self) -> Iterator[str | Table]:
         counts_cases = any(run.result.counted == "case" for run in self.runs.values())
-        tables = tables_of((*self.scores, *self.healthy), "case" if counts_cases else "patient")
-        return "\n".join(summary_lines(tables)).strip()
+        yield from summary_parts(tables_of((*self.scores, *self.healthy), "case" if counts_cases else "patient"))
+        yield from (f"warning: {warning}" for warning in self.warnings)
+        yield from (f"note: {change}" for change in self.changes)
+        yield from map(finding_line, bias_notes((run.result, run.folder) for run in self.runs.values()))
 
 
 class ComparisonFailedError(RuntimeError):
@@ -214,9 +232,9 @@ def run(
     Args:
         source: a training program, a job file or your own MONAI bundle; None for an automatic built-in task.
         sites: the data folder of each site, or one folder of sites such as `fedward data split` writes. Its `test`
-            becomes an external site. For a built-in task, that folder can also be the `source`.
-        external_sites: the data folder of each site that does not train, and only scores the delivered model.
-        test_fraction: share of each site's patients on which only the delivered model is scored.
+            becomes a held-out test set. For a built-in task, that folder can also be the `source`.
+        external_sites: the data folder of each site that does not train, and only scores the final model.
+        test_fraction: share of each site's patients on which only the final model is scored.
         train_alone: whether each site also trains alone, and compares both models on its test patients.
         rounds: the number of rounds; a number higher than that of the run in `out` continues that run.
         out: the folder for the results; by default a numbered one in `runs`.
@@ -227,7 +245,7 @@ def run(
         effort: size and length of automatic training.
         targets: the columns of `labels.csv` to classify by, as for `--target`; without any, the task segments.
         lesion: the label of the masks whose lesion is classified, as for `--lesion`.
-        quiet: print neither progress nor warnings.
+        quiet: print nothing: no progress, scores or warnings.
 
     Raises:
         InputError: the job cannot start.
@@ -275,7 +293,7 @@ def evaluate(
 
 
 def _run_job(job: JobFile, out: Path | None, *, quiet: bool) -> Run:
-    view = View() if quiet else Lines(print)
+    view = RecordingView(View() if quiet else Lines(print))
     for note in notes(job):
         view.say(f"note: {note}")
     with run_folder(job, out, view.say) as folder:
@@ -283,9 +301,13 @@ def _run_job(job: JobFile, out: Path | None, *, quiet: bool) -> Run:
     finished = Run(folder.resolve(), result)
     if result.state != "Completed":
         raise RunFailedError(finished)
-    for line in summary.problems(result, folder):
+    for line in [*summary.headlines(result), *summary.problems(result, folder, view.printed)]:
         view.say(line)
     return finished
+
+
+def _as_text(parts: Iterable[str | Table]) -> str:
+    return "\n".join(summary.as_lines(parts)).strip()
 
 
 def compare(

@@ -245,6 +245,7 @@ RENAMED: dict[str, str] = {
     "fedward_cli.commands.deprecated_cluster.show_authority": "fedward_cli.commands.authority.show_authority",
     "fedward_cli.data.check.Report": "fedward_cli.data.check.CheckReport",
     "fedward_cli.jobs.findings.Finding": "fedward_cli.jobs.findings.DataFinding",
+    "fedward_cli.jobs.findings.in_brief": "fedward_cli.jobs.findings.describe_causes",
     "fedward_cli.jobs.new_job.parse_sites": "fedward_cli.jobs.site_folders.parse_sites",
     "fedward_cli.jobs.new_job.site_folder": "fedward_cli.jobs.site_folders.site_folder",
     "fedward_cli.jobs.site_data.Finding": "fedward_cli.jobs.findings.DataFinding",

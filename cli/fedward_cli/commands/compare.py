@@ -99,10 +99,12 @@ def compare(
     """
     from fedward_cli.local.compare import comparing
     from fedward_cli.local.compare.page import SCORES
+    from fedward_cli.local.compare.run_warnings import bias_notes
     from fedward_cli.local.compare.variants import choose_variants, parse_variants
     from fedward_cli.local.request import Request
     from fedward_cli.local.run import run_training
     from fedward_cli.report.paired.tables import notes_on, summary_lines, tables_of
+    from fedward_cli.terminal.cautions import finding_line
 
     request = Request(
         source,
@@ -125,12 +127,14 @@ def compare(
         request, variants, out, run_training, new_view, seeds=seeds, simulated_sites=simulated_sites, folds=folds
     )
     outcome, paired = compared.outcome, compared.paired
-    for warning in (*compared.warnings, *paired.warnings):
-        warn(f"warning: {warning}")
     for line in summary_lines(tables_of(paired.shown, paired.counted)):
         typer.echo(printable(line))
     for note in (*compared.changes, *notes_on(paired)):
         print_note(note)
+    for warning in (*compared.warnings, *paired.warnings):
+        warn(f"warning: {warning}")
+    for finding in bias_notes((run.result, run.folder) for run in outcome.completed):
+        warn(finding_line(finding))
     for training, cause in outcome.failures.items():
         warn(f"error: {training}: {cause}")
     if compared.page:

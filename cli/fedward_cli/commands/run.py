@@ -141,17 +141,18 @@ def _run_job(
     from fedward_cli.local.numbering import run_folder
     from fedward_cli.local.plan import notes
     from fedward_cli.local.run import run_local
+    from fedward_cli.terminal.view import RecordingView
 
     for note in notes(job):
         warn(f"note: {note}")
-    view = progress_view(stderr=output is not Format.TEXT, has_summary=output is Format.TEXT)
+    view = RecordingView(progress_view(stderr=output is not Format.TEXT, has_summary=output is Format.TEXT))
     page = MetricsPage()
     with ExitStack() as stack:
         folder = stack.enter_context(run_folder(job, out, view.say))
         if metrics is not None:
             view.say(f"metrics: {stack.enter_context(page.served(metrics))}")
         result = run_local(job, folder, view=view, baselines=baselines, report=True, on_metrics=page.follow)
-    raise typer.Exit(_summarise(result, folder, output))
+    raise typer.Exit(_summarise(result, folder, output, view.printed))
 
 
 def plan(
@@ -271,14 +272,14 @@ def _save(job: JobFile, file: Path) -> None:
         warn(f"warning: {warning}")
 
 
-def _summarise(result: Result, folder: Path, output: Format) -> int:
+def _summarise(result: Result, folder: Path, output: Format, printed: list[str]) -> int:
     """Print how a run ended, and return the exit code."""
     from fedward_cli.terminal import summary
 
     if output is Format.TEXT:
         for line in summary.scores(result, folder):
             typer.echo(printable(line))
-    for line in summary.problems(result, folder):
+    for line in summary.problems(result, folder, printed):
         warn(line)
     if output is Format.TEXT:
         for line in summary.next_steps(result, folder):

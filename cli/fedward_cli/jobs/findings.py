@@ -104,21 +104,16 @@ def by_cause(findings: Sequence[DataFinding]) -> list[DataFinding]:
 
 def in_full(findings: Sequence[DataFinding]) -> Iterator[str]:
     """Yield one warning with its remedy for each cause that needs action."""
+    for message in describe_causes([each for each in findings if each.warning.needs_action]):
+        yield f"warning: {message}"
+
+
+def describe_causes(findings: Sequence[DataFinding]) -> Iterator[str]:
+    """Yield one message for each cause, with its sites, its cases and its remedy."""
     for each in by_cause(findings):
-        if each.warning.needs_action:
-            message = _with_count(each.warning.message, len(each.cases), are_skipped=bool(each.warning.skipped))
-            counted = each.warning.model_copy(update={"message": message})
-            yield f"warning: {replace(each, warning=counted)}"
-
-
-def in_brief(findings: Sequence[DataFinding]) -> Iterator[str]:
-    """Yield one message for each kind of warning about the data, with all sites and cases that it concerns.
-
-    Most messages only state what is wrong, because the run's summary says later what to do. A warning that has extra
-    advice for the terminal (`Finding.hint`), such as a setting to add, is followed by its remedy and that advice.
-    """
-    for each in by_cause(findings):
-        yield str(each if each.hint else replace(each, warning=each.warning.model_copy(update={"remedy": ""})))
+        message = _with_count(each.warning.message, len(each.cases), are_skipped=bool(each.warning.skipped))
+        counted = each.warning.model_copy(update={"message": message})
+        yield str(replace(each, warning=counted))
 
 
 @dataclass(slots=True)

@@ -29,16 +29,38 @@ def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[s
     If the job has neither noise nor secure aggregation, or runs the researcher's own code, only the built-in task's
     warnings about its updates are returned.
     """
-    private = plan.training.differential_privacy
-    # With a target, the number of patients changes no warning, and the search for the noise takes seconds.
-    counted = replace(found, usable={}) if found and private and private.target_epsilon else found
     warnings: list[str] = []
-    for account in _accounts(job, plan, counted).values():
-        seems_protected = account.training or account.held_out or account.whole_site or account.allowance.is_masked
-        warnings += (
-            claims.risks(account) if seems_protected and not account.is_foreign else claims.task_cautions(account)
-        )
+    for account in _accounts_for_warnings(job, plan, found):
+        seems_protected = _has_noise(account) or account.allowance.is_masked
+        if seems_protected and not account.is_foreign:
+            warnings += claims.risks(account)
+        else:
+            warnings += claims.task_cautions(account)
     return list(dict.fromkeys(warnings))
+
+
+def gaps_in_guarantee(job: JobFile, plan: Plan, found: SiteData | None) -> list[str]:
+    """Return the privacy warnings that a local run prints: those that qualify an ε which it will report.
+
+    A run without noise claims no guarantee, and its report says so.
+    """
+    warnings: list[str] = []
+    for account in _accounts_for_warnings(job, plan, found):
+        if _has_noise(account) and not account.is_foreign:
+            warnings += claims.risks(account)
+    return list(dict.fromkeys(warnings))
+
+
+def _has_noise(account: Account) -> bool:
+    return bool(account.training or account.held_out or account.whole_site)
+
+
+def _accounts_for_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[Account]:
+    private = plan.training.differential_privacy
+    if found and private and private.target_epsilon:
+        # With a target, the number of patients changes no warning, and the search for the noise takes seconds.
+        found = replace(found, usable={})
+    return list(_accounts(job, plan, found).values())
 
 
 def _accounts(job: JobFile, plan: Plan, found: SiteData | None) -> dict[str, Account]:

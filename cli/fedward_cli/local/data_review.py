@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from pathlib import Path
 
-from fedward_cli.jobs.findings import SiteData, in_brief
+from fedward_cli.jobs.findings import SiteData, in_full
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.privacy.account import allowance_of
 from fedward_cli.records import WARNINGS, DataWarning, Warnings, parse, write_record
@@ -22,8 +22,8 @@ def review_findings(
     If `only` names sites, what is stored about the others stays: repairing their data does not repair a trained model.
     """
     findings = found.unsolved(plan.training, plan.data.modalities)
-    for line in in_brief([each for each in findings if severity_of(each.warning) == "warning"]):
-        say(f"warning: {line}")
+    for line in in_full([each for each in findings if severity_of(each.warning) == "warning"]):
+        say(line)
     classes = {site: each.targets for site, each in found.statistics.items() if each.targets}
     warnings = tuple(each.warning for each in findings)
     record = Warnings(warnings=warnings, classes=classes if _may_count(job, plan) else {})

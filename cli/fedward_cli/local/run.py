@@ -16,7 +16,7 @@ from fedward_cli.folders.run import Folder, locked
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.duration import announce_duration
 from fedward_cli.jobs.findings import SiteData
-from fedward_cli.jobs.guarantees import privacy_warnings
+from fedward_cli.jobs.guarantees import gaps_in_guarantee
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import gpu_shortage, gpu_warning
 from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
@@ -155,7 +155,7 @@ def _review_data(
     """
     review_findings(folder.out, job, plan, found, view.say_about_data, unused_sites(before, plan) if before else None)
     cautions = list(learning_warnings(job, plan, found))
-    for warning in (*cautions, *privacy_warnings(job, plan, found)):
+    for warning in (*cautions, *gaps_in_guarantee(job, plan, found)):
         view.say(f"warning: {warning}")
     for warning in subgroup_warnings(job, plan):
         view.say_about_data(f"warning: {warning}")

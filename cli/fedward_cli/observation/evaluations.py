@@ -23,6 +23,8 @@ from fedward_protocol.wire import federation_pb2 as pb
 Evaluations = dict[Split, dict[str, SiteEvaluation]]
 
 _MOST_NAMES = 8
+_SPLIT_NAMES: Mapping[Split, str] = {"validation": "validation", "test": "test", "external": "test-only data"}
+"""A site that only tests can be another hospital or a held-out test set, so no message here calls it external."""
 
 
 def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: History) -> Evaluations:
@@ -85,7 +87,7 @@ def _incomplete_means(split: Split, sites: Mapping[str, SiteEvaluation], regions
     if regions:
         yield from _without_overall_figure(split, sites)
     if lacking := _lacking(_averaged(sites, regions), regions, "finite value"):
-        yield f"some means ({split}) leave out {lacking}"
+        yield f"some means ({_SPLIT_NAMES[split]}) leave out {lacking}"
 
 
 def _without_overall_figure(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
@@ -94,14 +96,14 @@ def _without_overall_figure(split: Split, sites: Mapping[str, SiteEvaluation]) -
     if withheld := [name for name in names if selective_sites(name, sites)]:
         silent = sorted({site for name in withheld for site in selective_sites(name, sites)})
         yield (
-            f"there is no overall {_listed(withheld)} ({split}): whether {_listed(silent)} released a score may "
-            "depend on the model's results, so the mean of the other sites could be biased"
+            f"there is no overall {_listed(withheld)} ({_SPLIT_NAMES[split]}): whether {_listed(silent)} released "
+            "a score may depend on the model's results, so the mean of the other sites could be biased"
         )
     if any(mixes_definitions(name, sites) for name in names):
         others = [name for name, site in sites.items() if _has_other_definition(site)]
         yield Advice(
-            f"the lesion-wise scores ({split}) have no overall figure, because those of {_listed(others)} use "
-            "another definition of a lesion",
+            f"the lesion-wise scores ({_SPLIT_NAMES[split]}) have no overall figure, because those of "
+            f"{_listed(others)} use another definition of a lesion",
             "let all sites run the same version of Fedward, and evaluate the model again",
         )
 
@@ -173,7 +175,8 @@ def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Itera
     hidden += [f"the AUC of {name}" for name, sums in summary.classes.items() if noisy.auc_score(sums) is None]
     if hidden:
         remedy = "hold out more patients, validate less often (evaluation.every), or raise evaluation.noise.epsilon"
-        yield Advice(f"the noise hides {_listed(hidden)} ({split}), because the patients are too few", remedy)
+        statement = f"the noise hides {_listed(hidden)} ({_SPLIT_NAMES[split]}), because there are too few patients"
+        yield Advice(statement, remedy)
 
 
 def _averaged(sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> dict[str, set[str]]:
@@ -207,7 +210,9 @@ def _lacking(metrics: Mapping[str, Collection[str]], regions: Sequence[str], wha
 
 def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
     classes = {name for site in sites.values() for name in site.summaries.histograms}
-    subject = f"pooled AUC, sensitivity and specificity ({split}) leave out{' classes of' if len(classes) > 1 else ''}"
+    subject = f"pooled AUC, sensitivity and specificity ({_SPLIT_NAMES[split]}) leave out"
+    if len(classes) > 1:
+        subject += " classes of"
     if withheld := [name for name, site in sites.items() if Histogram() in site.summaries.histograms.values()]:
         yield f"{subject} {_listed(withheld)}: the positive or the negative patients are fewer than minCases"
     if others := [name for name, site in sites.items() if site.metrics and classes - set(site.summaries.histograms)]:

@@ -16,6 +16,8 @@ SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note")
 CLASS_TABLE = "classes"
 """The report's table of the classes at each site."""
 
+CASES_SET_ASIDE = "CasesSetAside"
+
 # The codes of the problems that only a local run can record.
 DATA_CHANGED = "DataChanged"
 TEST_MISSING = "no result arrived before the job ended"

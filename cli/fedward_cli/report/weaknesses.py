@@ -39,6 +39,9 @@ def model_findings(
     """
     if not result.regions and (finding := next(filter(None, map(recognises_hospitals, board)), None)):
         yield finding
+    if result.state != "Completed":
+        # Validation lags one round behind training, so these scores may even be those of the untrained model.
+        return
     for code, check, tuning in _CHECKS if result.regions else _CHECKS_OF_CLASSES:
         found = {split.split: sentence for split in board if (sentence := check(split))}
         if not found:

@@ -2,36 +2,32 @@
 
 from __future__ import annotations
 
-import math
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from fedward_cli.folders.run import Folder
-from fedward_cli.records import REPORT, Finding, Result, Score, read_baselines, read_rounds
+from fedward_cli.errors import printable
+from fedward_cli.records import REPORT, Result, Score, read_baselines
+from fedward_cli.records.confusion import PREDICTIVE_VALUES
 from fedward_cli.records.derived import WITHIN_SITES
-from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_cli.report import wording
-from fedward_cli.report.classifier import confusion_matrices
-from fedward_cli.report.data import overall_curve
-from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.course import has_local_tensors
-from fedward_cli.report.findings.labels import contradicted_cases
 from fedward_cli.report.overview import STEPS_ALONE
 from fedward_cli.report.paired.tables import baseline_tables, summary_lines
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.study import training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
-from fedward_cli.terminal.curve import ROUNDS_IN_A_ROW, curve_lines
+from fedward_cli.terminal.cautions import findings as findings
 from fedward_protocol.kept_models import CASES
-from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.plan.evaluation import LOG_LOSS
 from fedward_protocol.text import listed
 
-_MOST_ROWS = 16
+_MOST_METRICS = 16
+_MOST_SITES = 4
 _MOST_LABELS = 8
-_WIDEST_MATRIX = 120
-_MOST_EVALUATIONS = 3 * ROUNDS_IN_A_ROW
+_DETAILS_OF_CLASSIFIERS = (*PREDICTIVE_VALUES, LOG_LOSS)
+"""The metrics of a built-in classifier that only the report shows."""
 
 
 def achievements(result: Result, folder: Path) -> Iterator[str]:
@@ -41,47 +37,43 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
 
 
 def scores(result: Result, folder: Path) -> Iterator[str]:
-    """Yield the lines with a completed run's learning curve, its scores by site, and its overall scores."""
+    """Yield the lines with a completed run's overall scores, followed by those of its sites."""
+    return as_lines(_scores(result, folder))
+
+
+def headlines(result: Result) -> list[str]:
+    """Return one line with the main score of each split that the summary shows."""
+    return [_headline(split, split.headline, result) for split in _shown_splits(result) if split.headline]
+
+
+def whole_summary(result: Result, folder: Path) -> Iterator[str | Table]:
+    """Yield a run's scores, its cautions and the path of its report, for callers in Python."""
     if result.state != "Completed":
-        return
-    yield from _training(result, folder)
-    for site in result.sites if result.rounds_planned == 0 and not result.is_built_in else ():
-        means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
-        if not site.is_external:
-            yield f"{site.name}: {', '.join(means) or 'no metrics'}"
-    board = scoreboard(result)
-    has_test = any(split.split == "test" for split in board)
-    shown = [split for split in board if split.split != "validation" or not has_test]
-    for split in shown:
-        if len(split.sites) > 1:
-            yield from _spaced(_by_site(split, result))
-        if split is shown[0]:
-            yield from _classes(split, result)
-    yield from wording.decisions(result)
-    yield ""
-    for split in shown:
-        yield from _result(split, result)
-    if not board:
-        yield "No site reported a score of this model."
-    if baselines := read_baselines(folder):
-        yield from summary_lines(baseline_tables(baselines.shown, result))
-        yield from (f"warning: {each}" for each in baselines.warnings)
+        yield f"{result.name}: {result.state}, {result.rounds_done} of {result.rounds_planned} rounds done"
+    yield from _scores(result, folder)
+    yield from findings(result, folder)
+    if (folder / REPORT).exists():
+        yield f"report: {folder / REPORT}"
 
 
-def findings(result: Result, folder: Path) -> Iterator[str]:
-    """Yield the lines with a run's errors, warnings and notes."""
-    for finding in findings_of(result, folder):
-        yield f"{finding.severity}: {finding} [{finding.code}]"
-        if finding.severity != "note" or finding.code == LABELS_CONTRADICTED:
-            yield from _pages(finding, folder)
+def as_lines(parts: Iterable[str | Table]) -> Iterator[str]:
+    """Yield lines and tables as plain text. A table without a header is indented under the preceding line."""
+    for part in parts:
+        if isinstance(part, str):
+            yield printable(part)
+        elif any(part.header):
+            yield from part.lines()
+        else:
+            _, *rows = part.lines()
+            yield from (f"  {row}" for row in rows)
 
 
-def problems(result: Result, folder: Path) -> Iterator[str]:
-    """Yield the lines with a local run's findings.
+def problems(result: Result, folder: Path, printed: Sequence[str] = ()) -> Iterator[str]:
+    """Yield the lines with a local run's findings, without repeating the messages in `printed`.
 
     A last line says how to resume a stopped run, or where the logs of a failed run are.
     """
-    yield from findings(result, folder)
+    yield from findings(result, folder, printed)
     if result.state == "Stopped":
         yield "stopped; run the same command again to resume"
     elif result.state == "Failed":
@@ -107,32 +99,61 @@ def next_steps(result: Result, folder: Path) -> Iterator[str]:
     yield f"report: {folder / REPORT}"
 
 
-def _training(result: Result, folder: Path) -> Iterator[str]:
-    curve = overall_curve(read_rounds(folder), result.metric)
-    if trained := [number for number in curve if number > 0]:
-        every = math.ceil(len(trained) / _MOST_EVALUATIONS)
-        shown = {number: curve[number] for number in trained[::-every]}
-        yield from curve_lines(f"{wording.curve_cases(result)} {wording.title(result.metric)}", result.metric, shown)
+def _scores(result: Result, folder: Path) -> Iterator[str | Table]:
+    if result.state != "Completed":
+        return
+    shown = _shown_splits(result)
+    yield ""
+    for split in shown:
+        yield from _result(split, result)
+    if not shown:
+        yield "No site reported a score of this model."
+    yield from wording.decisions(result)
+    yield from _checkpoint(result)
+    for site in result.sites if result.rounds_planned == 0 and not result.is_built_in else ():
+        means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
+        if not site.is_external:
+            yield f"{site.name}: {', '.join(means) or 'no metrics'}"
+    for split in shown:
+        yield from _sites(split, result)
+    if baselines := read_baselines(folder):
+        yield from summary_lines(baseline_tables(baselines.shown, result))
+        yield from (f"warning: {each}" for each in baselines.warnings)
+
+
+def _shown_splits(result: Result) -> list[SplitScores]:
+    board = scoreboard(result)
+    # Validation scores are optimistic, so they stand in only for a missing test.
+    return [split for split in board if split.split != "validation"] or board
+
+
+def _headline(split: SplitScores, score: Score, result: Result) -> str:
+    name = f"{split.term.capitalize()} {split.name(score.metric, score.label)}"
+    synthetic = ", on synthetic scans" if result.synthetic else ""
+    return f"{name} {wording.figure(score, names_interval=True)}, {wording.basis(score)}{synthetic}"
+
+
+def _checkpoint(result: Result) -> Iterator[str]:
     if result.ended_early:
         yield result.ended_early
     if result.metric and result.model and result.model.round < result.rounds_done:
-        yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
+        metric = wording.title(result.metric)
+        yield f"Best checkpoint: round {result.model.round} of {result.rounds_done}, by validation {metric}."
 
 
-def _classes(split: SplitScores, result: Result) -> Iterator[str]:
-    """Yield a classifier's confusion matrices, unless they are too wide for a terminal, and each class's scores."""
-    for matrix in confusion_matrices(split, result):
-        if max(map(len, matrix.table.lines())) <= _WIDEST_MATRIX:
-            yield from _spaced(matrix.table)
-            yield from matrix.notes
-        else:
-            yield from ("", "The confusion matrix is in the report.")
-    if _has_classes(split, result):
-        yield from _spaced(split.by_label(without=(WITHIN_SITES,)))
-
-
-def _has_classes(split: SplitScores, result: Result) -> bool:
-    return not result.regions and any(split.get("", AUC, label) for label in split.labels)
+def _sites(split: SplitScores, result: Result) -> Iterator[str | Table]:
+    """Yield the table of the sites' scores. If it has to be cut short, the worst site comes first."""
+    if len(split.sites) < 2:
+        return
+    table = _by_site(split, result)
+    if len(table.header) < 2:
+        return
+    if len(table.rows) > _MOST_SITES and (worst := split.worst(*split.main)):
+        _, *cells = next(row for row in table.rows if row[0] == worst.site)
+        others = [row for row in table.rows if row[0] != worst.site]
+        table = Table(table.header, [[f"{worst.site} (worst)", *cells], *others])
+    yield ""
+    yield from _first_rows(table, _MOST_SITES)
 
 
 def _by_site(split: SplitScores, result: Result) -> Table:
@@ -152,11 +173,11 @@ def _by_site(split: SplitScores, result: Result) -> Table:
             row += [wording.figure(score), UNKNOWN, UNKNOWN]
         rows.append(row)
     main = f"{split.term} {split.name(*split.main) if gains else split.compared_name(*split.main)}"
-    header = ["site", "trained on", "scored on", main, "alone", "gain (95 % interval)"]
+    header = ["site", "trained on", "scored on", main, "alone", "gain (95% CI)"]
     return Table(header, rows).without_empty_columns()
 
 
-def _result(split: SplitScores, result: Result) -> Iterator[str]:
+def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
     """Yield the lines with a split's scores over all sites.
 
     A segmentation shows its main metric and the clinical scores. Distances such as HD95 need the report's explanations.
@@ -165,22 +186,23 @@ def _result(split: SplitScores, result: Result) -> Iterator[str]:
     others = [score for score in split.overall if score not in headline]
     if result.regions and headline:
         others = [score for score in others if score.metric in split.clinical]
+    if result.decision_rule and headline:
+        others = [score for score in others if score.metric not in _DETAILS_OF_CLASSIFIERS]
+    if len(split.sites) == 1:
+        # With one site, this would only repeat the AUC.
+        others = [score for score in others if score.metric != WITHIN_SITES]
     for score in headline:
-        synthetic = ", on synthetic scans" if result.synthetic else ""
-        name = f"{split.term.capitalize()} {split.name(score.metric, score.label)}"
-        yield f"{name} {wording.figure(score, names_interval=True)}, {wording.basis(score)}{synthetic}"
+        yield _headline(split, score, result)
         if cause := split.why_no_interval(score):
             yield f"  {cause}"
     if not headline:
         yield f"{split.term.capitalize()} scores"
     if split.split != "test":
         yield f"  {wording.sentence(split.meaning)}"
-    if split.selection:
-        yield f"  {split.selection}"
     if labels := _by_label(split, result):
         yield f"  {labels}"
     rows = [[split.name(score.metric), wording.figure(score), wording.basis(score)] for score in others]
-    yield from (f"  {line}" for line in _first_rows(Table(["", "", ""], rows))[1:])
+    yield from _first_rows(Table(["", "", ""], rows), _MOST_METRICS)
     if gains := split.gains():
         yield _gain(split, gains[0])
         yield f"  {STEPS_ALONE}"
@@ -190,7 +212,7 @@ def _by_label(split: SplitScores, result: Result) -> str:
     """Return one score for each label. Of many labels, the worst are shown."""
     metric = result.task.default_metric if result.task else split.main[0]
     found = [score for label in split.labels if (score := split.get("", metric, label))]
-    if not found or len(result.regions) == 1 or _has_classes(split, result):
+    if not found or len(result.regions) == 1:
         return ""
     if len(found) > _MOST_LABELS:
         found.sort(key=lambda score: result.direction_of(metric) * score.value)
@@ -205,22 +227,9 @@ def _gain(split: SplitScores, gain: Score) -> str:
     return f"Compared with training alone{where}: {difference}, {split.verdict(gain)}"
 
 
-def _pages(finding: Finding, folder: Path) -> Iterator[str]:
-    """Yield a line with the path of each page that shows the doubtful labels behind a finding.
-
-    The lines may name cases. Only terminal output does so, because reports are shared with others.
-    """
-    for site, page in label_pages(finding, folder).items():
-        cases = contradicted_cases(Folder(folder), site) if finding.code == LABELS_CONTRADICTED else []
-        yield f"  see {listed(cases, 3)} in {folder / page}" if cases else f"  see {folder / page}"
-
-
-def _spaced(table: Table) -> list[str]:
-    return ["", *_first_rows(table)] if len(table.header) > 1 else []
-
-
-def _first_rows(table: Table) -> list[str]:
-    header, *rows = table.lines()
-    if len(rows) > _MOST_ROWS:
-        rows[_MOST_ROWS - 1 :] = [f"… {len(rows) - _MOST_ROWS + 1} more in the report"]
-    return [header, *rows]
+def _first_rows(table: Table, most: int) -> Iterator[str | Table]:
+    if len(table.rows) > most:
+        yield Table(table.header, table.rows[: most - 1])
+        yield f"… and {len(table.rows) - most + 1} more in the report"
+    elif table:
+        yield table

@@ -56,6 +56,24 @@ class View:
     def close(self) -> None: ...
 
 
+class RecordingView(View):
+    """Forwards to another view and keeps its messages, so that the summary need not repeat them."""
+
+    def __init__(self, view: View) -> None:
+        self._view = view
+        self.printed: list[str] = []
+
+    def show(self, progress: Progress) -> None:
+        self._view.show(progress)
+
+    def say(self, text: str) -> None:
+        self.printed.append(text)
+        self._view.say(text)
+
+    def close(self) -> None:
+        self._view.close()
+
+
 class _SiteWarnings:
     """Yields each announcement and each warning about a site once, and a line when a later label check differs."""
 

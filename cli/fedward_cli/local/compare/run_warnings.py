@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
-from fedward_cli.records import DataWarning, Finding, read_warnings
-from fedward_cli.records.findings import LABELS_CONTRADICTED, TEST_EMPTY
+from fedward_cli.records import DataWarning, Finding, Result, read_warnings
+from fedward_cli.records.findings import CASES_SET_ASIDE, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, TEST_EMPTY
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
 from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.weaknesses import POOR_MODEL
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.text import listed
+
+_BIASES = (CASES_SET_ASIDE, OVERLAP_UNKNOWN, Trait.PATIENTS_UNDECLARED, Trait.SLICES_UNDRAWN)
 
 
 @dataclass(slots=True)
@@ -65,6 +69,17 @@ def warnings_of_runs(
                 own = tuple(site for site in finding.sites if sites is None or site in sites)
                 _add(causes, finding.model_copy(update={"sites": own}), run)
     yield from map(_text, causes)
+
+
+def bias_notes(runs: Iterable[tuple[Result, Path]]) -> list[Finding]:
+    """Return each note that the data may bias the scores once, given the runs' results and folders."""
+    notes: dict[str, Finding] = {}
+    for result, folder in runs:
+        for finding in findings_of(result, folder):
+            if finding.severity == "note" and finding.code in _BIASES:
+                # A baseline's site can be a pool, whose name the user does not know.
+                notes.setdefault(finding.code, finding.model_copy(update={"sites": ()}))
+    return list(notes.values())
 
 
 def _is_tested_in_other_folds(run: Trained, runs: Sequence[Trained]) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.records import DataWarning, Finding, Result
+from fedward_cli.records.findings import CASES_SET_ASIDE
 from fedward_cli.records.preparation import common_statement, severity_of, sites_of
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.datasets.notices import NoticeCode
@@ -30,7 +31,7 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
     yield from _unexplained_skips(result, warnings)
     if aside := [f"{site.set_aside_cases} at {site.name}" for site in result.sites if site.set_aside_cases]:
         yield Finding(
-            code="CasesSetAside",
+            code=CASES_SET_ASIDE,
             severity="note",
             message=f"Hospitals have set cases aside: {', '.join(aside)}. If these were hard, the scores are too high.",
             remedy="Report the reasons with the result.",

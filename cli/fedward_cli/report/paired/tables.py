@@ -100,10 +100,19 @@ def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
 
 def summary_lines(splits: Iterable[SplitTables]) -> Iterator[str]:
     """Yield the lines of the overall tables for a terminal."""
+    for part in summary_parts(splits):
+        if isinstance(part, Table):
+            yield from part.lines()
+        else:
+            yield part
+
+
+def summary_parts(splits: Iterable[SplitTables]) -> Iterator[str | Table]:
+    """Yield the overall tables, with their headings and cautions."""
     has_intervals = False
     for tables in splits:
         has_intervals |= any(each.low is not None for each in tables.scores)
-        yield from ("", tables.heading, *tables.overall.lines())
+        yield from ("", tables.heading, tables.overall)
         if tables.caution:
             yield tables.caution
     if has_intervals:

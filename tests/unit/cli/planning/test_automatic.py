@@ -13,7 +13,7 @@ from tests.unit.node.trainer import program_agent as agent
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec, with_stored_choices
-from fedward_cli.jobs.findings import in_brief
+from fedward_cli.jobs.findings import describe_causes
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.attempts import begin
@@ -254,7 +254,7 @@ def test_copied_channels_are_one_finding_although_the_sites_have_copied_differen
     write_record(tmp_path / WARNINGS, Warnings(warnings=[each.warning for each in found]))
 
     (finding,) = [each for each in findings_of(runs.result(), tmp_path) if each.code == "ChannelCopied"]
-    (line,) = in_brief(found)
+    (line,) = describe_causes(found)
 
     assert finding.sites == ("north", "south")
     for text in (finding.message, line):

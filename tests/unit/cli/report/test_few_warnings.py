@@ -13,7 +13,7 @@ from fedward_cli.data.check import check_folders
 from fedward_cli.data.text import check_text
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.class_findings import across_sites
-from fedward_cli.jobs.findings import in_brief
+from fedward_cli.jobs.findings import describe_causes
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
@@ -63,8 +63,8 @@ def test_a_class_that_cannot_be_learnt_gets_a_warning(tmp_path, south, named, ex
     surveys = {
         name: survey(site(tmp_path / name, grade=own), targets=wanted, min_cases=1) for name, own in grades.items()
     }
-    (found,) = in_brief(across_sites([], surveys, wanted, external))
-    assert found == "ClassTiny: classes have fewer than 10 patients to learn from across all sites: c"
+    (found,) = describe_causes(across_sites([], surveys, wanted, external))
+    assert found.splitlines()[0] == "ClassTiny: classes have fewer than 10 patients to learn from across all sites: c"
 
 
 def reviewed(folder, south, *overrides):

@@ -28,6 +28,7 @@ from fedward_cli.records.rounds import UpdateMeasure
 from fedward_cli.report import write_report
 from fedward_cli.report.comparison import RunComparison
 from fedward_cli.report.findings import write_result
+from fedward_cli.terminal.cautions import is_for_report_only
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.overall import direction_warning
@@ -45,8 +46,9 @@ def assert_same_findings(terminal, out):
     card = (out / "model-card.md").read_text("utf-8").replace("\\", "")
     codes = {terminal: r"(?m) \[(\w+)\]$", report: r'data-finding="(\w+)"', card: r"(?m)^- \*\*\w+\*\* \((\w+)\)"}
     for text, pattern in codes.items():
-        assert re.findall(pattern, text) == [each.code for each in findings]
-        for finding in findings:
+        expected = [each for each in findings if text is not terminal or not is_for_report_only(each)]
+        assert re.findall(pattern, text) == [each.code for each in expected]
+        for finding in expected:
             assert all(part in text for part in (finding.where, finding.message, finding.remedy))
     return findings
 
@@ -126,7 +128,7 @@ def test_a_sound_run_of_13_sites_has_no_finding_and_a_short_summary(tmp_path):
     result = runs.result(names, metric="dice")
 
     assert shown(tmp_path, result, runs.records(names, release=Release())) == {}
-    assert len(list(achievements(result, tmp_path))) <= 30
+    assert len(list(achievements(result, tmp_path))) <= 20
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,89 @@
+"""Choose which of a run's findings follow its scores in the terminal. The report lists all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Finding, Result
+from fedward_cli.records.findings import LABELS_CONTRADICTED
+from fedward_cli.report.class_table import TABULATED
+from fedward_cli.report.findings import findings_of, label_pages
+from fedward_cli.report.findings.labels import contradicted_cases
+from fedward_cli.report.wording import plural
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.label_check.verdicts import NOT_REPORTED, WARNINGS
+from fedward_protocol.text import listed
+
+_BACKGROUND = (
+    *TABULATED,
+    LABELS_CONTRADICTED,
+    NOT_REPORTED,
+    NoticeCode.LABEL_INTENSITY_UNUSUAL,
+    NoticeCode.NAMES_MATCHED,
+    NoticeCode.NEAR_COPIES,
+)
+"""The codes whose notes sound runs have too, and which do not mean that a score is wrong.
+
+A warning with such a code is printed, and so is a note with any other code. A new caution is thus never hidden.
+"""
+_UNDERMINING_SCORES = (
+    *WARNINGS,
+    NoticeCode.NEAR_COPIES,
+    NoticeCode.PATIENT_UNKNOWN,
+    NoticeCode.SAME_PATIENT_SUSPECTED,
+    NoticeCode.SPLIT_NOT_APPLIED,
+)
+"""The codes of wrong labels and of data leakage, which follow the scores even if they were printed before training."""
+
+
+def is_for_report_only(finding: Finding) -> bool:
+    """Return whether a finding neither needs action nor casts doubt on a score."""
+    return finding.severity == "note" and finding.code in _BACKGROUND
+
+
+def findings(result: Result, folder: Path, printed: Sequence[str] = ()) -> Iterator[str]:
+    """Yield the lines with a run's errors and warnings, and with the notes that matter to a reader of its scores.
+
+    Args:
+        printed: The messages that the command has printed so far. One line refers to the warnings among them.
+    """
+    earlier = []
+    for finding in findings_of(result, folder):
+        if is_for_report_only(finding):
+            continue
+        if _is_needless_repeat(finding, printed):
+            earlier.append(finding.code)
+            continue
+        yield finding_line(finding)
+        if finding.severity != "note":
+            yield from _pages(finding, folder)
+    if earlier:
+        yield f"warning: see {plural(len(earlier), 'earlier warning')} above ({', '.join(dict.fromkeys(earlier))})"
+
+
+def finding_line(finding: Finding) -> str:
+    """Format a finding with its severity and code."""
+    return f"{finding.severity}: {finding} [{finding.code}]"
+
+
+def _is_needless_repeat(finding: Finding, printed: Sequence[str]) -> bool:
+    if finding.severity != "warning" or finding.code in _UNDERMINING_SCORES:
+        return False
+    statement = finding.message.removesuffix(".").casefold()
+    for message in printed:
+        names_all_sites = all(site in message for site in finding.sites)
+        if message.startswith("warning: ") and names_all_sites and statement in message.casefold():
+            return True
+    return False
+
+
+def _pages(finding: Finding, folder: Path) -> Iterator[str]:
+    """Yield a line with the path of each page that shows the doubtful labels behind a finding.
+
+    The lines may name cases. Only terminal output does so, because reports are shared with others.
+    """
+    for site, page in label_pages(finding, folder).items():
+        cases = contradicted_cases(Folder(folder), site) if finding.code == LABELS_CONTRADICTED else []
+        yield f"  see {listed(cases, 3)} in {folder / page}" if cases else f"  see {folder / page}"
