@@ -38,7 +38,7 @@ SCANS_OF_EACH_KIND = 20
 MOST_SLICES = 10
 FEWEST_FOR_AUROC = 5
 """So many poor results are needed, and so many good ones."""
-UNFAMILIAR = "unlike those that trained"
+UNFAMILIAR = "unlike the training scans"
 """The words of the note that counts for a scan of another kind. A low confidence or an empty result does not."""
 
 

@@ -58,7 +58,7 @@ def test_a_full_job_begins_on_a_shared_card_and_ends_on_two_others(machine_with,
             first.send_signal(signal.SIGINT)
         begun = first.communicate()[0]
     assert "Pretend GPU in bfloat16" in begun, begun
-    assert "2.5 GiB of a card" in begun
+    assert "2.5 GiB of a GPU" in begun
     assert read_result(out).state == "Stopped", begun
 
     machine = machine_with(WITHOUT_BFLOAT16, WITHOUT_BFLOAT16)
@@ -66,7 +66,7 @@ def test_a_full_job_begins_on_a_shared_card_and_ends_on_two_others(machine_with,
 
     result = read_result(out)
     assert (result.state, result.attempt, [site.rounds for site in result.sites]) == ("Completed", 2, [3, 3])
-    assert not any(word in resumed for word in ("of a card", "failed", "restarting")), resumed
+    assert not any(word in resumed for word in ("of a GPU", "failed", "restarting")), resumed
     assert "Pretend GPU in bfloat16, Pretend GPU in float16" in (out / "report.html").read_text()
     assert "device: Pretend GPU" in Folder(out).log("trainer-north").read_text()
     assert (out / "bundle/models/model.pt").exists()

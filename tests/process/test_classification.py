@@ -145,7 +145,7 @@ def test_only_a_picture_of_another_kind_gets_a_note(study, tmp_path, capsys):
 
     assert predict(study.out, tmp_path / "stripes.png", "--out", tmp_path / "results") == 0
 
-    assert "unlike those that trained" in rows_of(tmp_path / "results/predictions.csv")["stripes"]["note"]
+    assert "unlike the training scans" in rows_of(tmp_path / "results/predictions.csv")["stripes"]["note"]
     assert not any(row["note"] for row in study.rows.values())
     assert "not calibrated" not in capsys.readouterr().out
 

@@ -142,7 +142,7 @@ def test_only_missing_trainings_run_and_a_failure_loses_no_other(study):
 
     printed = fedward(*study.command, *more, "--variant=broken:backoffLimit=0", code=1)
 
-    assert "4 trainings, of which 1 completed before" in printed
+    assert "4 training runs, of which 1 completed before" in printed
     assert "error: broken, seed 1:" in printed
     assert read_result(study.runs / "federated-seed-0").attempt == 1
     assert cases_of(study.runs / "federated-seed-1", "test") == cases_of(study.runs / "federated-seed-0", "test")
@@ -150,7 +150,7 @@ def test_only_missing_trainings_run_and_a_failure_loses_no_other(study):
     (row,) = table_of(study).values()
     assert seeds[0] != pytest.approx(seeds[1])
     assert [float(row[name]) for name in ("seed_0", "seed_1", "value")] == pytest.approx([*seeds, np.mean(seeds)])
-    assert "none is missing" in fedward(*study.command)
+    assert "nothing left to run" in fedward(*study.command)
     assert "training 1 of 1: pooled" in fedward(*study.command, "--only=pooled", "--variant=pooled:rounds.count=3")
 
 

@@ -55,7 +55,7 @@ def test_compare_and_report_score_each_patient_once(tmp_path, only):
     assert [dice.value, dice.low, dice.high] == pytest.approx(compared)
     page = (tmp_path / "out/comparison.html").read_text()
     assert [name for name in runs if f"joined folds: {name}" in page] == [first]
-    assert "none is missing" in fedward(*command)
+    assert "nothing left to run" in fedward(*command)
 
 
 @pytest.mark.thorough

@@ -39,7 +39,7 @@ def test_hospitals_train_score_and_predict_with_what_they_have(tmp_path):
     assert ("south", "hd95") not in scores
     report = (run / "report.html").read_text()
     assert "south has no t1n" in report
-    assert "south: Only some slices are drawn" in report
+    assert "south: Only some slices are annotated" in report
     assert f"{scores['', 'without_t2f']:.3f} without t2f" in report
 
     fedward("predict", run / "bundle", tmp_path / "south/imagesTr", "--out", tmp_path / "found")

@@ -76,7 +76,7 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
     fourth = score_again(tmp_path / "first/model.safetensors", f"--site=east={copy}", tmp_path / "fourth")
 
     (problem,) = (each for each in fourth.problems if each.reason == "ScoredAfterTraining")
-    assert "it is not known whether the scored patients have trained the model" in problem.detail
+    assert "it is not known whether the model was trained on the scored patients" in problem.detail
 
 
 @pytest.mark.usefixtures("classification_server")

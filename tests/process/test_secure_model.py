@@ -1,4 +1,4 @@
-"""An automatic job at unequal sites gives the same model with and without secure aggregation."""
+"""An automatic job at unequal sites gives the same model with and without secure aggregation, and ends briefly."""
 
 import numpy as np
 import pytest
@@ -25,13 +25,22 @@ FINE_TUNING = (*MOMENTUM, "model.network.args.trained_blocks=1")
 EXACT_HEAD = ("rounds.count=6", "training.penalties=[1]")
 
 
+def check_short_summary(printed):
+    _progress, summary = printed.split("\n\n", 1)
+    assert summary.startswith("Validation "), printed
+    assert len(summary.splitlines()) < 20, printed
+
+
 def check_same_model(folder, settings, *options, tolerance=1e-4):
     sites = [f"--site={site}={folder / site}" for site in SIZES]
     models = []
     for secure in ("false", "true"):
         out = folder / secure
         changes = [f"--set={each}" for each in (*settings, f"aggregation.secure={secure}")]
-        fedward("run", *sites, *options, *changes, f"--out={out}")
+        printed = fedward("run", *sites, *options, *changes, f"--out={out}")
+        check_short_summary(printed)
+        mentions_of_privacy = [line for line in printed.splitlines() if "updates" in line or "noise" in line]
+        assert len(mentions_of_privacy) == (1 if secure == "true" else 0), printed
         last_round = Folder(out).read_plan().rounds.count
         models.append(load_file(out / f"run/aggregator/models/{last_round:05}.safetensors"))
     plain, masked = models

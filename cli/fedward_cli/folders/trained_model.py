@@ -223,15 +223,15 @@ def _has_same_trained_tensors(run: Folder, weights: Path) -> bool:
 def _open_bundle(bundle: Path) -> TrainedModel:
     if not (bundle / "configs").is_dir():
         raise InputError(
-            f"{bundle}: is no model; the first argument is the --out folder of `fedward run`, `fedward report` or "
-            "`fedward models get`, or the folder `bundle` in it"
+            f"No trained model found in `{bundle}`. Give the --out folder of `fedward run`, `fedward report` or "
+            "`fedward models get`, or the folder `bundle` inside it."
         )
     file = bundle / DESCRIPTION
     if not file.exists():
         return TrainedModel(read_earlier_bundle(bundle).plan(), bundle / _WEIGHTS, has_label_names=False)
     text = file.read_bytes().removeprefix(b"\xef\xbb\xbf")
     if parse(_Versioned, text, str(file)).version > 1:
-        raise InputError(f"{file}: is from a newer Fedward; upgrade this one")
+        raise InputError(f"{file}: was written by a newer Fedward; upgrade your installation")
     description = parse(Description, text, str(file))
     return TrainedModel(
         description.plan(), bundle / _WEIGHTS, thresholds=description.thresholds, grid_channel=read_grid_channel(bundle)

@@ -38,7 +38,7 @@ FEDERATION = "fedward.localhost"
 """Trust domain of local runs; names below .localhost never leave the machine."""
 _TEST_OMITTED = (
     "the dataset's own test cases are left out, because model.local or evaluation.externalSites excludes the "
-    "external site test; do not compare these scores with published ones"
+    "held-out test set; do not compare these scores with published ones"
 )
 
 

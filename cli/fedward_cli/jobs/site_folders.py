@@ -40,12 +40,12 @@ class SiteFolders:
             InputError: Both have a training site, or an external site, of one name. The message starts with `origin`.
         """
         if twice := (self.training.keys() & other.training.keys()) | (self.external.keys() & other.external.keys()):
-            raise InputError(f"{origin}: there is a second site of the name {min(twice)}")
+            raise InputError(f"{origin}: two sites are named {min(twice)}")
         return SiteFolders(self.training | other.training, self.external | other.external)
 
 
 def sites_in(folder: Path) -> SiteFolders | None:
-    """Return the sites in a folder such as `data split` writes, or None if it is no folder of sites.
+    """Return the sites in a folder such as `data split` writes, or None if it is not a folder of sites.
 
     Every sub-folder must show that it is a dataset, by its own dataset.json or labels.csv. Without that, the
     sub-folders could be the patients or the classes of one dataset. So could sub-folders such as `train` and `val` be
@@ -131,7 +131,7 @@ def parse_sites(options: Sequence[str], flag: str = "--site") -> dict[str, Path]
         if not (name and text):
             raise InputError(f"{flag} {option}: must look like {flag} north=data/north")
         if name in folders:
-            raise InputError(f"{flag} {option}: there is a second site of this name")
+            raise InputError(f"{flag} {option}: another site already has this name")
         folders[name] = site_folder(name, text, f"{flag} {option}")
     return folders
 
@@ -145,7 +145,7 @@ def site_folder(name: str, path: str | os.PathLike[str], origin: str) -> Path:
     if not re.fullmatch("[a-z0-9]([-a-z0-9]*[a-z0-9])?", name):
         raise InputError(f"{origin}: use lower-case letters, digits and hyphens in the name")
     if not os.fspath(path):
-        raise InputError(f"{origin}: names no folder")
+        raise InputError(f"{origin}: the folder is missing after the = sign")
     folder = Path(path).expanduser()
     if not folder.is_dir():
         raise InputError(f"{origin}: there is no folder {folder}")

@@ -47,7 +47,7 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
             # The list is cut, so the changes that concern other patients come first.
             changed.sort(key=lambda name: effect_of(name).split is SplitEffect.NONE)
             raise OtherRunError(
-                f"{folder.out}: contains a run of another plan; choose another --out, or none for numbered runs:",
+                f"{folder.out}: contains a run with different settings; choose another --out, or omit that option:",
                 *(_difference(name, old.get(name), new.get(name)) for name in changed[:10]),
             )
         plan = before  # with the stored bytes, whose digest the journal contains

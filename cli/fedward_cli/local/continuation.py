@@ -74,7 +74,7 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
     Each step can be repeated and the plan is written last, so the same command completes an interrupted call.
 
     Raises:
-        InputError: the run cannot take more rounds; nothing was changed.
+        InputError: the run cannot be continued; nothing was changed.
     """
     longer = longer_plan(folder, job)
     if longer is None:
@@ -90,7 +90,7 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
         obstacle = str(error)
     if obstacle:
         weights = f" with --set model.initial.file={shlex.quote(str(folder.model))}" if folder.model.exists() else ""
-        raise InputError(f"{folder.out}: cannot take more rounds: {obstacle}; start a run in another --out{weights}")
+        raise InputError(f"{folder.out}: cannot be continued: {obstacle}; start a run in another --out{weights}")
 
     trained = [each.model_dump_json(by_alias=True) + "\n" for each in read_rounds(folder.out) if each.has_update]
     archive = _archive(folder, before)
@@ -124,7 +124,7 @@ def _check_epsilon(folder: Folder, plan: Plan) -> None:
         why = "its program reports an ε, and the job has no fixed training.differentialPrivacy.noiseMultiplier"
     else:
         return
-    raise InputError(f"{folder.out}: cannot take more rounds: {why}; train anew in another --out")
+    raise InputError(f"{folder.out}: cannot be continued: {why}; train again with another --out")
 
 
 def _archive(folder: Folder, plan: Plan) -> Path:

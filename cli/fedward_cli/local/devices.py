@@ -19,7 +19,7 @@ def announcement(plan: Plan) -> str:
     threads = machine.site_threads(plan)
     share = f"{threads} thread{'' if threads == 1 else 's'}"
     if limits := machine.memory_limits(plan):
-        share += f" and {min(limits.values()) / 2**30:.1f} GiB of a card"
+        share += f" and {min(limits.values()) / 2**30:.1f} GiB of a GPU"
     if machine.takes_turns(plan):
         share += ", on which the sites take turns"
     return f"device: {', '.join(_devices(plan))}; each site has {share}"

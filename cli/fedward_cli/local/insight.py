@@ -52,7 +52,7 @@ def wrong_labels_learnt(result: Result, folder: Folder) -> Iterator[Problem]:
             site=name,
             round=rounds,
             detail=f"the first {rounds} of {result.rounds_done} rounds learnt from labels that looked wrong ({code})",
-            remedy="Train on the corrected labels in a new --out.",
+            remedy="Train again on the corrected labels, with a new --out folder.",
         )
 
 
@@ -69,8 +69,8 @@ def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> I
             yield Problem(
                 reason=LABELS_CONTRADICTED,
                 site=site.name,
-                detail="the model firmly contradicts at least one label",
-                remedy="The model may be mistaken. If the label is wrong, correct it and train in a new --out.",
+                detail="the model confidently disagrees with the ground truth of at least one case",
+                remedy="The model may be mistaken. If the label is wrong, correct it and retrain with a new --out.",
             )
 
 

@@ -45,7 +45,7 @@ async def reopen_tests(folder: Folder, plan: Plan) -> tuple[str, ...] | None:
     try:
         return await reopen_test(folder.aggregator, plan, time.time())
     except JournalError as error:
-        raise InputError(f"the missing test cannot be made up: {error}") from error
+        raise InputError(f"the missing test cannot be run: {error}") from error
 
 
 def lasting_failures(before: Result, testing: Collection[str]) -> dict[str, Problem]:

@@ -43,11 +43,11 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
     is_first = not RUNS.exists()
     path = _claim(name, max(existing, default=0) + 1)
     if same_job:
-        say(f"a new run in {path}, because the data have changed since {same_job[0]}")
+        say(f"starting a new run in {path}, because the data have changed since {same_job[0]}")
     elif newest_first:
         last = shlex.quote(str(newest_first[0]))
         hint = f"; to add rounds to {last} instead, use --out {last}" if _adds_rounds(newest_first[0], job) else ""
-        say(f"a new run in {path}{hint}")
+        say(f"starting a new run in {path}{hint}")
     try:
         yield path
     finally:

@@ -39,7 +39,9 @@ def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -
             continue
         effect = "are" if _stored_digest(folder, site) else "may be"
         detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
-        problems.append(Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Give a new --out."))
+        problems.append(
+            Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Run again with a new --out folder.")
+        )
     return _with_problems(result, folder, [*problems, *changed_sources(data.values(), folder.out)])
 
 

@@ -60,7 +60,7 @@ def scored_after_training(
     if Gap.NO_COHORT in overlap.gaps:
         detail = (
             "a run that trained model.initial has no comparable record of its patients, so it is not known whether "
-            "the scored patients have trained the model"
+            "the model was trained on the scored patients"
         )
         yield Problem(reason=SCORED_AFTER_TRAINING, detail=detail)
     if Gap.SCANS_GONE in overlap.gaps:
@@ -80,7 +80,7 @@ def scored_after_training(
             f"in an earlier run, the model was {_verb(seen)} on {patients} at {site}, judging by {evidence}, "
             "so the scores may be too high"
         )
-        remedy = "score it on other patients"
+        remedy = "evaluate it on other patients"
         if plan.rounds.count:
             remedy += ", or train without model.initial"
         yield Problem.of(SCORED_AFTER_TRAINING, Advice(statement, remedy))
@@ -119,9 +119,9 @@ def _near_duplicate_warning(
     if not overlap.seen:
         sites = tuple(sorted({site for group in groups for site, _ in group}))
         if overlap.gaps:
-            message = "some scans are nearly the same, and the job's own code may train on one and score the other"
+            message = "some scans are near-duplicates, and the job's own code may train on one and score the other"
             return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
-        message = "some scans are nearly the same, but no scored case was found to have a near-duplicate in training"
+        message = "some scans are near-duplicates, but no scored case was found to have one in the training set"
         return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, needs_action=False)
     cases = "some scored cases"
     if _may_count(overlap.seen, plan, job):

@@ -136,7 +136,7 @@ class Request:
         for name in replace(self, external_sites=()).folders().external:
             if name in training:
                 raise InputError(
-                    f"evaluation.externalSites: lacks {name}, so the test patients of the folder of sites would train; "
+                    f"evaluation.externalSites: lacks {name}, so the model would be trained on the held-out test set; "
                     "add it, or name the other sites one by one with --site NAME=DIR"
                 )
 

@@ -142,7 +142,7 @@ class Run:
     async def _work(self, before: Result | None, *, report: bool) -> Result:
         async with AsyncExitStack() as afterwards:
             if before:
-                self.view.say(f"{self.attempt.plan.job.name} has completed before")
+                self.view.say(f"{self.attempt.plan.job.name} is already complete")
                 result = await self._make_up_tests(before, afterwards) if lacks_tests(before) else before
                 if result.state == "Completed":
                     result = mark_if_outdated(result, self.folder, self.job.data_folders())
@@ -166,10 +166,10 @@ class Run:
         plan = self.attempt.plan
         self.testing = await reopen_tests(self.folder, plan)
         if self.testing is None:
-            self.view.say(f"the missing test cannot be made up, because files in {self.folder.aggregator} are gone")
+            self.view.say(f"the missing test cannot be run, because files in {self.folder.aggregator} are gone")
             return before
         if self.testing:  # otherwise an interrupted attempt has received them, and only the result is missing
-            self.view.say(f"making up the test at {listed(self.testing)}")
+            self.view.say(f"running the missing test at {listed(self.testing)}")
         read_at = self.started_at
         self.started_at = before.started_at
         self.is_synthetic = before.synthetic
@@ -199,7 +199,7 @@ class Run:
             say(f"note: {line}")
         say(devices.announcement(plan))
         if self.job.inherited and not plan.only_tests:
-            say(f"taken from model.initial: {', '.join(self.job.inherited)}")
+            say(f"settings taken from model.initial: {', '.join(self.job.inherited)}")
         if warning := direction_warning(plan.evaluation, plan.data.regions):
             say(f"warning: {warning}")
 
@@ -248,7 +248,9 @@ class Run:
         problems = tuple(self.lost.values())
         if failure:
             if self.folder.refusal("initialise") and not self.folder.initial.exists():
-                self.view.say(f"no first model was created; the end of the log:\n{self.folder.tail('initialise')}")
+                self.view.say(
+                    f"the initial model could not be created; the end of the log:\n{self.folder.tail('initialise')}"
+                )
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(self._first_model_problems())

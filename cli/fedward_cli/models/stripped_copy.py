@@ -34,7 +34,9 @@ def write_stripped_copy(source: Path, out: Path) -> list[str]:
     elif (source / RECEIPT).is_file():
         write = _strip_site_copy
     elif not (bundle / WEIGHTS).is_file():
-        raise InputError(f"{source}: is no model; name a run, a bundle, a site's copy or a .safetensors file")
+        raise InputError(
+            f"No trained model found in `{source}`. Give a run, a bundle, a site's copy or a .safetensors file."
+        )
     elif out.resolve().is_relative_to(bundle.resolve()):
         raise InputError(f"--out {out}: lies in the bundle that is copied; name a path outside it")
     else:

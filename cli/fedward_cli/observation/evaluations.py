@@ -51,7 +51,7 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     validated = [name for name, site in found["validation"].items() if not _is_empty(site)]
     unscored = [site for site in plan.training_sites if site not in validated]
     if validated and unscored:
-        cause = "where the delivered model was not evaluated, or the gateway withheld its validation scores"
+        cause = "where the final model was not evaluated, or the gateway withheld its validation scores"
         if plan.data.fits_split:
             cause = "where minCases leaves no validation split, or no validation scores were released"
         if not plan.data.validation_fraction:
@@ -61,7 +61,7 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     if silent := [site for site in plan.test_sites if site not in tested]:
         yield Advice(
             f"the test leaves out {_listed(silent)}: {TEST_MISSING}",
-            "repeat the command to make it up; on a cluster, apply a copy of the job under a new name, with "
+            "repeat the command to run that test; on a cluster, apply a copy of the job under a new name, with "
             f"rounds.count: 0 and model.initial.job: {plan.job.name}",
         )
     if empty := [name for name, site in tested.items() if _is_empty(site)]:
@@ -79,7 +79,7 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
         yield Advice(
             "a mean that leaves out a site can be biased, because a program's scores of 0 or 1 do not count towards "
             "minCases, so a site can withhold its score where the model fails",
-            "quote each site's own score, or hold out more patients",
+            "report each site's own score, or hold out more patients",
         )
 
 
@@ -131,11 +131,11 @@ def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
     metric = plan.evaluation.metric
     if not any(metric in record.metrics for record in history.records):
         yield Advice(
-            f"no site reported {metric} for its sample of the validation patients, so the model is the last one",
+            f"no site reported {metric} for its validation sample, so validation did not select the model",
             "set evaluation.sampleFraction to 1",
         )
     if metric not in history.status.metrics:
-        yield f"no site reported the delivered model's {metric} on all its validation patients"
+        yield f"no site reported the final model's {metric} on all its validation patients"
 
 
 def departures(history: History) -> Iterator[str]:

@@ -59,8 +59,8 @@ State = Literal["Running", "Completed", "Failed", "Stopped"]
 NOT_EVALUATED = "NotEvaluated"
 WRONG_DIRECTION = "WrongDirection"
 _UNSCORED = Advice(
-    "no held-out patient was scored, so this run cannot tell whether the model is of use",
-    "evaluate it on the patients of another site, or train anew with data.testFraction (--test-fraction)",
+    "no held-out patient was scored, so the model's performance is unknown",
+    "evaluate it on the patients of another site, or train again with data.testFraction (--test-fraction)",
 )
 
 
@@ -108,7 +108,7 @@ def result_of(
     if thresholds and scores:
         metrics = _with_delivered_accuracy(metrics, scores)
     missing = tuple(
-        Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
+        Problem(reason=Reason.ROUND_CLOSED, detail="the round ended without this site", site=site, round=number)
         for number, closed in sorted(history.closed.items())
         for site in closed.missing
     )
@@ -119,7 +119,9 @@ def result_of(
     if ending.state == "Completed" and plan.compares_on_samples:
         unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps_of_samples(plan, history)]
     elif ending.state == "Completed" and is_expected and not (is_reported or noisy):
-        detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
+        detail = (
+            f"no site reported {plan.evaluation.metric} (evaluation.metric), so validation did not select the model"
+        )
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
         unmeasured.append(Problem.of(NOT_EVALUATED, _UNSCORED))

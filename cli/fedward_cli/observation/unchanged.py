@@ -43,7 +43,7 @@ def of_delivery(
             )
         if advice:
             remedy = f"{advice}; otherwise {remedy}"
-        detail = f"no round improved {metric}, so the delivered model is the initial one, without any training"
+        detail = f"no round improved {metric}, so the final model still has its initial weights"
         yield Problem.of(REASON, Advice(detail, remedy))
 
 

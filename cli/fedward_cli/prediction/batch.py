@@ -106,7 +106,7 @@ def predict_all(
     found = find_inputs(model, inputs, rules)
     cases = found.cases
     if rtstruct and not any(isinstance(case, DicomCase) for case in cases):
-        raise InputError("--rtstruct: needs the scans as DICOM, and the inputs have none; give their export")
+        raise InputError("--rtstruct: needs DICOM scans, but the inputs contain none; give the DICOM folder")
     output = LabelMaps(out, cases, rtstruct=rtstruct)
     further = ["probabilities"] if probabilities else []  # without them, the digest is that of earlier releases
     settings = settings_of(model, rules, labels.values, rtstruct, *further)
@@ -119,7 +119,7 @@ def predict_all(
     if others := output.left_over(cases):
         warnings.append(
             f"{out} still has earlier results of other scans, which the new {output.table.name} does not list: "
-            f"{show_names(others, _MOST_NAMES)}; delete them if they are of another model"
+            f"{show_names(others, _MOST_NAMES)}; delete them if they come from another model"
         )
     for warning in warnings:
         log.warn(warning)
@@ -141,7 +141,7 @@ def predict_all(
     for assumption in predictor.assumptions:
         log.note(assumption)
     of_what = " of synthetic scans" if are_synthetic else ""
-    log.say(f"wrote {log.written} of {len(cases)} label maps{of_what} to {out}, with {output.table.name}")
+    log.say(f"wrote {log.written} of {len(cases)} masks{of_what} to {out}, and their volumes to {output.table.name}")
     if segs := sum(output.seg_of(case).exists() for case in cases):
         log.say(f"DICOM-SEG, for research only: {segs} in {out / '*.seg.dcm'}")
     if sets := sum(path.exists() for path in map(output.rtstruct_of, cases) if path):
@@ -150,8 +150,9 @@ def predict_all(
         log.say(f"probabilities: a file for each scan and region in {output.probabilities}")
     log.show_doubts(predictor.gaps)
     if cut := [scan.case for scan in scans if any(each.partial in ("edge", "blank") for each in scan.regions.values())]:
-        log.say(f"partial: a region reaches the scan's edge or blank slices in {show_names(cut, _MOST_NAMES)}")
-    log.say(f"open {output.page}{'' if are_synthetic else ' (it shows the scans)'}")
+        names = show_names(cut, _MOST_NAMES)
+        log.say(f"volumes may be too small, because a structure reaches the scan's edge or blank slices in {names}")
+    log.say(f"open {output.page}{'' if are_synthetic else ' (contains patient images)'}")
     return not log.failed
 
 

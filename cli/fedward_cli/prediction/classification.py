@@ -74,12 +74,8 @@ def predict(model: TrainedModel, options: Options) -> bool:
     for assumption in predictor.assumptions:
         log.note(assumption)
     log.say(f"classified {log.written} of {len(cases)} scans, for research only: {table}")
-    for gap in predictor.gaps if log.written else ():
-        log.note(gap)
     log.show_doubts(predictor.gaps)
-    if any(each.notes for each in log.scans):
-        log.say("the table's column note has the reasons")
-    log.say(f"open {page_file}{'' if are_synthetic else ' (it shows the scans)'}")
+    log.say(f"open {page_file}{'' if are_synthetic else ' (contains patient images)'}")
     return not log.failed
 
 
@@ -88,7 +84,7 @@ def _check_options(options: Options) -> Path:
     labels = () if options.masks else options.labels
     given = {"--label": labels, "--labels-from": options.labels_from, "--rtstruct": options.rtstruct}
     if unusable := [flag for flag, value in given.items() if value]:
-        raise InputError(f"{unusable[0]}: applies to segmentation, and this model classifies; leave it out")
+        raise InputError(f"{unusable[0]}: applies to segmentation, but this model is a classifier; leave it out")
     if options.out.exists() and not options.out.is_dir():
         raise InputError(f"--out {options.out}: is a file; name a folder")
     return options.out / TABLE
@@ -99,8 +95,8 @@ def _find_masks(model: TrainedModel, options: Options, scans: Sequence[Case]) ->
     if lesion is None:
         return None
     if options.masks is None:
-        remedy = "add --masks with a folder of drawn masks, or with the --out of a segmentation's `fedward predict`"
-        raise InputError(f"this model classifies what a mask marks as {lesion!r}; {remedy}")
+        remedy = "add --masks with a folder of manual masks, or with the --out of a segmentation's `fedward predict`"
+        raise InputError(f"this classifier needs a mask of the lesion ({lesion!r}) for each scan; {remedy}")
     return LesionMasks(options.masks, lesion, scans, options.labels)
 
 
@@ -119,9 +115,10 @@ def _decision_rules(model: TrainedModel) -> Iterator[str]:
     for number, target in enumerate(model.plan.data.targets or ()):
         classes = target.classes or ()
         if number in thresholds:
-            source = "as chosen on the validation patients" if target.threshold is None else "as its job states"
-            rule = f"{classes[1]} from a probability of {classifier.show_threshold(thresholds[number])}, {source}"
-            yield f"{target.name}: {rule}; else {classes[0]}"
+            source = "chosen on the validation set" if target.threshold is None else "set in the job"
+            threshold = classifier.show_threshold(thresholds[number])
+            rule = f"{classes[1]} if its probability is at least {threshold} (the threshold {source})"
+            yield f"{target.name}: {rule}, otherwise {classes[0]}"
         else:
             yield f"{target.name}: the most probable of {', '.join(classes)}"
 

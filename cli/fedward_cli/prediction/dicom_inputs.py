@@ -87,7 +87,7 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None, grid
             continue
         found.others.append(path)
         if own:
-            found.warnings.append(f"{path}: has scans in other formats, so its DICOM is left out; give that by itself")
+            found.warnings.append(f"{path}: has scans in other formats, so its DICOM is skipped; predict it separately")
     if not headers:
         if rules and not found.cases:
             raise InputError("--rules: applies to DICOM, and the inputs have none; leave it out")
@@ -159,11 +159,11 @@ def _are_similar(first_size: float, second_size: float) -> bool:
 def _mixed_sequences(cases: Iterable[Case]) -> list[str]:
     series = [stack.series.info for case in cases if isinstance(case, DicomCase) for stack in case.scan.values()]
     count = len({info.description for info in series if info.modality == "MR"})
-    warning = f"MR series of {count} descriptions all get a result; choose the model's sequence with --rules"
+    warning = f"the MR series have {count} different descriptions; choose the model's sequence with --rules"
     warnings = [warning] if count > 1 else []
     if any(info.content in ("raw", "map") for info in series):
         warnings.append(
-            "unprocessed radiographs or maps of a CT get a result; check that the model was trained on such"
+            "the inputs include unprocessed radiographs or CT-derived maps; check that the model was trained on them"
         )
     return warnings
 

@@ -56,7 +56,7 @@ def predict_series(
     if not stack.series.info.study_uid:
         notes.append("the series has no study UID, so a viewer may not connect the DICOM-SEG with it")
     if rtstruct and stack.series.is_picture:
-        notes.append("a picture without a position gets no RT Structure Set")
+        notes.append("a 2D image without a position gets no RT Structure Set")
         rtstruct = None
     if rtstruct and not stack.series.info.frame_of_reference:
         notes.append("the series has no frame of reference, so a planning system may refuse the RT Structure Set")

@@ -58,7 +58,7 @@ class LesionMasks:
 
     def __init__(self, folder: Path, lesion: str, scans: Sequence[Case], given: Sequence[str]) -> None:
         if not folder.is_dir():
-            raise InputError(f"--masks {folder}: is no folder; name the folder that holds the masks")
+            raise InputError(f"--masks {folder}: is not a folder; name the folder that holds the masks")
         root = folder.resolve()
         self._regions = _read_regions(root / VOLUMES)
         images = (path for scan in scans if not isinstance(scan, DicomCase) for path in scan.image_files)
@@ -80,13 +80,11 @@ class LesionMasks:
         self.warnings = [each.message for each in found.notices if each.code == NoticeCode.LABELS_ASSUMED]
         taken, *further = self._labels.names
         if not (given or further or label_name(taken) == label_name(lesion)):
-            self.warnings.append(
-                f"the masks' label {taken!r} is taken for {lesion!r}; if that is wrong, {self._remedy}"
-            )
+            self.warnings.append(f"the masks' label {taken!r} is used as {lesion!r}; if that is wrong, {self._remedy}")
         self._is_given = bool(given)
         if not any(case.label or case.masks for case in self._cases.values()):
             remedy = "name each mask like its scan, and any subfolder like the scan's folder"
-            raise InputError(f"--masks {folder}: has the mask of none of the scans; {remedy}")
+            raise InputError(f"--masks {folder}: has no mask for any of the scans; {remedy}")
 
     @property
     def settings(self) -> object:
@@ -164,7 +162,7 @@ def _read_regions(table: Path) -> dict[str, list[_Region]]:
                     )
                     regions[row["case"].removeprefix("'")].append(region)  # the quote is for spreadsheets
             except (KeyError, TypeError, ValueError, csv.Error) as error:
-                raise InputError(f"{table}: is not as a segmentation has written it; segment again") from error
+                raise InputError(f"{table}: is damaged or has been edited; segment again") from error
     return dict(regions)
 
 

@@ -67,7 +67,7 @@ class Log:
         if self.failed <= _MOST_ERRORS:
             self._print_aside(f"error: {first_file(case)}: {cause}")
         elif self.failed == _MOST_ERRORS + 1:
-            self._print_aside("error: more scans have failed; the table's column note has each cause")
+            self._print_aside("error: more scans have failed; see the column `note` in the CSV file for each cause")
 
     def with_progress(self, cases: Sequence[Case], device: str) -> Iterator[Case]:
         """Yield the scans, with a progress bar in a terminal and else a line each minute."""
@@ -82,16 +82,17 @@ class Log:
                 yield case
 
     def show_doubts(self, gaps: Sequence[str]) -> None:
-        """Print how many results have a note. `gaps` lists the checks that could not be made."""
+        """Print which results need a review, and the `gaps`: the checks that were skipped or are not calibrated."""
         if not self.written:
             return
-        self.warnings += [gap for gap in gaps if gap not in self.warnings]
         if noted := [each.case for each in self.scans if each.notes]:
-            count = f"{len(noted)} of {self.written} results {'needs' if len(noted) == 1 else 'need'} a look"
-            caveat = ". Apart from that, not every check was possible." if gaps else ""
-            self.say(f"{count}: {show_names(noted, _MOST_NAMES)}{caveat}")
+            count = f"{len(noted)} of {self.written} results flagged for review"
+            self.say(f"{count}: {show_names(noted, _MOST_NAMES)}; see the column `note` in the CSV file")
         else:
-            self.say(f"no result has a note{', but not every check was possible' if gaps else ''}")
+            self.say("no result was flagged for review")
+        for gap in gaps:
+            if gap not in self.warnings:
+                self.note(gap)
 
     def _print_aside(self, line: str) -> None:
         self._console.out(printable(line), highlight=False)

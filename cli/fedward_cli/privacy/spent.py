@@ -25,7 +25,7 @@ _MECHANISMS = {
 }
 """The filters that change the values of an update."""
 _NOISY = frozenset({"svt", "gaussianNoise"})
-_COST = "{} can cause a poor score; a run without it shows the cost."
+_COST = "{} can lower the scores. To see by how much, compare with a run without it."
 UNPROTECTED = f"{joined(Guarantee.OUTSIDE).capitalize()} have no noise."
 
 
@@ -134,7 +134,7 @@ def _clipping(sites: Sequence[SiteResult], records: Sequence[RoundRecord]) -> st
 
 def _of_masks(result: Result, network: Network) -> Finding:
     sites = sum(not site.is_external for site in result.sites)
-    parts = ["Secure aggregation showed the hub only sums of updates. That alone is no guarantee for a patient."]
+    parts = ["Secure aggregation showed the hub only sums of updates, which can still reveal facts about patients."]
     if 0 < network.quorum < sites:
         parts.append(
             f"The hub could read a sum of {summed_sites(network.quorum, sites)}, so two sums can isolate an update."

@@ -75,16 +75,16 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
             continue
         start = f"The pooled {split.name(AUC, label)} ({split.term}) is {number(pooled.value, pooled)}"
         if within is None:
-            finding = f"{start}, but no hospital has enough of both classes for an AUC of its own."
+            finding = f"{start}, but no hospital has enough cases of both classes for its own AUC."
             advice = "Test at a hospital that has both."
         elif pooled.value - within.value >= _NOTABLE_DIFFERENCE:
             finding = f"{start}, but only {number(within.value, within)} among cases of the same hospital."
-            advice = "Quote the AUC within sites"
+            advice = "Report the AUC within sites"
             advice += "." if split.term == "external" else ", and test at an external site."
         else:
             continue
         cause = (
-            "The model may recognise the hospital instead of the finding: the shares of positive cases differ so "
+            "The model may recognise the hospital instead of the finding: the prevalence differs so "
             f"much that the hospital alone gives an AUC of {'about ' if pooled.has_noise else ''}{of_hospital:.2f}."
         )
         warnings.append((pooled.value - (within.value if within else 0.5), f"{finding} {cause}", advice))

@@ -23,9 +23,9 @@ _NOTABLE_SHARE = 0.25
 """The share of the scored structures that must be predicted too large, or in too many pieces, to cause a finding."""
 _COMPARE_DATA = (
     "Read the notes on these cases in the site's cases.csv, "
-    "and compare their labels with the training's (fedward data check)."
+    "and compare their ground truth with that of the training data (fedward data check)."
 )
-_KEEP_TEST = "Choose settings by the validation cases; tuning by the test makes its scores optimistic."
+_KEEP_TEST = "Tune settings on the validation set only. Tuning on the test set makes its scores optimistic."
 _PREDICTED = " of the structures are predicted "
 _CROP_SHARE = "training.foregroundFraction"
 
@@ -100,13 +100,13 @@ def _known_cause(result: Result, filters: Filters) -> str:
 def _unlearnt(split: SplitScores) -> str:
     scores = {label: split.get("", "dice", label) for label in split.labels or [""]}
     poor = [
-        f"{split.label_name(label) or 'its labels'} (Dice {number(score.value, score)})"
+        f"{split.label_name(label) or 'the structures'} (Dice {number(score.value, score)})"
         for label, score in scores.items()
         if score and score.value < _LEARNT
     ]
     if not poor:
         return ""
-    return f"The model hardly finds {show_names(poor)} in the {split.term} cases."
+    return f"The model largely fails to detect {show_names(poor)} in the {split.term} cases."
 
 
 def _unlearnt_classes(split: SplitScores) -> str:
@@ -119,7 +119,7 @@ def _unlearnt_classes(split: SplitScores) -> str:
     poor = [f"{name} ({_found(score)})" for name, score in sides.items() if score and score.value < _LEARNT]
     if not poor:
         return ""
-    return f"The model hardly finds {show_names(poor)} in the {split.term} cases."
+    return f"The model largely fails to detect {show_names(poor)} in the {split.term} cases."
 
 
 def _found(share: Score) -> str:
@@ -129,11 +129,11 @@ def _found(share: Score) -> str:
 
 
 def _too_large(split: SplitScores) -> str:
-    return _excess(split, TOO_LARGE, f"over {MOST_VOLUME_RATIO} times as large as they were drawn")
+    return _excess(split, TOO_LARGE, f"over {MOST_VOLUME_RATIO} times as large as in the ground truth")
 
 
 def _too_many_pieces(split: SplitScores) -> str:
-    return _excess(split, TOO_MANY_PIECES, "in far more pieces than were drawn")
+    return _excess(split, TOO_MANY_PIECES, "in far more pieces than in the ground truth")
 
 
 def _excess(split: SplitScores, metric: str, how: str) -> str:
@@ -147,19 +147,19 @@ _CHECKS = (
     (
         "LabelNotLearnt",
         _unlearnt,
-        "Check the label's cases and size with fedward data check. For a small label set a finer "
-        "training.spacing, or for resized pictures a larger training.pictureSize; otherwise add rounds, "
+        "Check the structure's size and number of cases with fedward data check. If it is small, set a finer "
+        "training.spacing, or a larger training.pictureSize for 2D images. Otherwise add rounds, "
         "or train with --effort full.",
     ),
     (
         "PredictionsTooLarge",
         _too_large,
-        "The model marks other tissue. Add rounds, or train with --effort full.",
+        "The model over-segments. Add rounds, or train with --effort full.",
     ),
     (
         "PredictionsScattered",
         _too_many_pieces,
-        "Look at the predictions, which mark many places outside the labels. Add rounds, or train with --effort full.",
+        "Check the predictions for false positives. Add rounds, or train with --effort full.",
     ),
 )
 """For each weakness of a model: the finding's code, the function that detects it, and advice on tuning.
@@ -171,8 +171,8 @@ _CHECKS_OF_CLASSES = (
     (
         "LabelNotLearnt",
         _unlearnt_classes,
-        "Do not rely on the model to find such cases. Check the class's labels and number of cases with fedward data "
-        "check. Add cases of it, or merge it with a class that the model takes it for.",
+        "Do not rely on the model to detect such cases. Check the class's labels and number of cases with fedward data "
+        "check. Add more cases of this class, or merge it with the class that the model confuses it with.",
     ),
 )
 """The same for a classifier."""

@@ -20,13 +20,12 @@ from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.cautions import findings as findings
 from fedward_protocol.kept_models import CASES
-from fedward_protocol.plan.evaluation import LOG_LOSS
 from fedward_protocol.text import listed
 
 _MOST_METRICS = 16
 _MOST_SITES = 4
 _MOST_LABELS = 8
-_DETAILS_OF_CLASSIFIERS = (*PREDICTIVE_VALUES, LOG_LOSS)
+_DETAILS_OF_CLASSIFIERS = (*PREDICTIVE_VALUES, "log_loss")
 """The metrics of a built-in classifier that only the report shows."""
 
 

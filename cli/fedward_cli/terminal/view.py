@@ -174,7 +174,7 @@ def _prepared_quarters(progress: Progress) -> int:
 
 def _prepared(progress: Progress) -> str:
     shares = [f"{site.name} {site.fraction:.0%}" for site in progress.sites if site.stage == PREPARE]
-    return f"; cases prepared: {listed(shares)}" if shares else ""
+    return f"; cases preprocessed: {listed(shares)}" if shares else ""
 
 
 class LiveTable(View):

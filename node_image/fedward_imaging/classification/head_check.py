@@ -17,7 +17,7 @@ from fedward_protocol.profiles import VALIDATION_PROFILE
 
 _DEFAULT_LIMIT = 2.0
 """The distance above which a scan is unfamiliar, without calibration. The training scans' mean distance is 1."""
-_UNCALIBRATED = "not calibrated: the limit for scans of another kind, which is twice the training scans' mean distance"
+_UNCALIBRATED = "not calibrated: the out-of-distribution check uses a default threshold"
 
 
 def distances(features: Floats, tensors: head.Tensors) -> Floats:

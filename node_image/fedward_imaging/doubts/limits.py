@@ -127,12 +127,12 @@ class Limits:
     def notes(self, confidences: Mapping[str, float]) -> list[str]:
         """Return why a segmentation is doubtful, given the confidence of each region, which is 0 if it is empty."""
         if not any(confidences.values()):
-            return ["the model found nothing; the label map is empty"]
+            return ["the model found nothing; the mask is empty"]
         notes = []
         for region, confidence in confidences.items():
             limit = self.confidence.get(region, DEFAULT_CONFIDENCE)
             if 0 < confidence < limit:
-                notes.append(f"the confidence of {region} is {confidence:.3f}, below {limit:.3f}; check its outline")
+                notes.append(f"the confidence of {region} is {confidence:.3f}, below {limit:.3f}; review its mask")
             elif confidence == 0 and region in self.expected:
                 notes.append(f"the model found no {region}, unlike in nearly all validation scans; check the scan")
         return notes

@@ -23,10 +23,10 @@ _FIXED_LIMIT = 4.0
 
 The training scans' own mean distance is about 1.7 for any kind of scan: 1 from their variance, the rest from rounding.
 """
-_UNCALIBRATED = "not calibrated: the limit for scans of another kind is a fixed one, because {}"
+_UNCALIBRATED = "not calibrated: the out-of-distribution check uses a default threshold, because {}"
 _STRIPPED = "the model's covariance was removed"
 _TOO_LITTLE_VALIDATION = (
-    f"calibrating it takes two rounds and a site with at least {FEWEST_PROFILED_PATIENTS} validation patients"
+    f"calibration needs two rounds and a site with at least {FEWEST_PROFILED_PATIENTS} validation patients"
 )
 
 
@@ -45,7 +45,7 @@ class ScanCheck:
     @classmethod
     def impossible(cls, cause: str) -> ScanCheck:
         """Return a check that never flags a scan, and reports `cause` as the reason why scans cannot be checked."""
-        return cls(None, (f"not checked: whether the scans are of the kind that trained the model, because {cause}",))
+        return cls(None, (f"not checked: whether the scans resemble the training data, because {cause}",))
 
     @classmethod
     def of_profiles(
@@ -76,6 +76,6 @@ class ScanCheck:
         if self.ratio is None or (ratio := self.ratio(scan)) <= 1:
             return []
         return [
-            f"the scan is unlike those that trained the model (its distance is {ratio:.2f} times the limit); "
+            f"the scan is unlike the training scans (its distance is {ratio:.2f} times the threshold); "
             "check its body part, modality and channels"
         ]

@@ -33,7 +33,7 @@ class PredictionDevice:
         self._warn = warn or _log.warning
         self.current = torch.device("cuda") if torch.cuda.is_available() else _CPU
         if self.current != _CPU and (problem := problem_of(self.current)):
-            remedy = "Install a PyTorch that is built for this card, or select another with CUDA_VISIBLE_DEVICES"
+            remedy = "Install a PyTorch that is built for this GPU, or select another with CUDA_VISIBLE_DEVICES"
             self._change_to_cpu(f"PyTorch cannot use the GPU: {problem}. {remedy}")
         set_up(self.current)
 

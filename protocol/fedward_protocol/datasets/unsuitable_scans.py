@@ -15,9 +15,9 @@ CAUSES: Mapping[str, tuple[str, str]] = {
         "have no position in their header, so their spacing and axes are assumed",
         "Check that they were converted in the same way as the training scans.",
     ),
-    NoticeCode.SPACING_UNLIKE_TRAINING: ("have a spacing far from that of the training", "Check their headers."),
+    NoticeCode.SPACING_UNLIKE_TRAINING: ("have a spacing far from that of the training scans", "Check their headers."),
     NoticeCode.INTENSITIES_UNLIKE_TRAINING: (
-        "have intensities or colours unlike those of the training",
+        "have intensities or colours unlike those of the training scans",
         "Check their modality and their unit.",
     ),
     NoticeCode.NOT_HOUNSFIELD: ("do not look like Hounsfield units", _CONVERT),
@@ -27,7 +27,7 @@ CAUSES: Mapping[str, tuple[str, str]] = {
     NoticeCode.SLICES_BLANK: ("have blank slices between others", _EXPORT),
     NoticeCode.VALUES_EXTREME: ("have extreme values, which reduce the contrast", _EXPORT),
     NoticeCode.SCAN_UNLIKE_TRAINING: (
-        "are unlike those that trained the model",
+        "are unlike the training scans",
         "Check their body part, modality and channels.",
     ),
 }

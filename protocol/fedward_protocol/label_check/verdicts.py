@@ -48,22 +48,24 @@ This is less than the Dice that masks lose if they are too wide by `_LEAST_SIZE_
 _STANDARD_ERRORS = 3.0
 """The standard errors that a difference must reach. This is strict, because many sites and labels are compared."""
 
-_EXPORT = "Ask the hospital to lay some masks over their scans (fedward data check --html), and to check their export."
-_LOOK = "Ask the hospital to look at its most doubtful cases (labels.html)."
+_EXPORT = (
+    "Ask the hospital to overlay some masks on their scans (fedward data check --html), and to check their export."
+)
+_LOOK = "Ask the hospital to review the likeliest label errors (labels.html)."
 _EITHER = "Fedward cannot tell whether the labels are wrong or the model is poor on these scans."
 _FAULTS = {
-    Cause.MIRRORED: "the masks fit the model much better when they are mirrored",
-    Cause.TRANSPOSED: "the masks fit the model much better when they are transposed or turned by 90°",
-    Cause.SHIFTED: "the masks fit the model better when they are moved by one slice",
-    Cause.SWAPPED: "they fit the model much better when {labels} change places",
-    Cause.SKIPPED: "the masks have empty slices between drawn ones, which the model learns as background",
+    Cause.MIRRORED: "the masks match the predictions much better when they are mirrored",
+    Cause.TRANSPOSED: "the masks match the predictions much better when they are transposed or rotated by 90°",
+    Cause.SHIFTED: "the masks match the predictions better when they are shifted by one slice",
+    Cause.SWAPPED: "they match the predictions much better when {labels} are swapped",
+    Cause.SKIPPED: "the masks have empty slices between annotated ones, which the model learns as background",
 }
 _QUESTIONS = {
     Cause.SWAPPED: (
         "Ask the hospital which value stands for which label. The model follows the majority of all cases, so if this "
         "hospital is right, ask the others."
     ),
-    Cause.SKIPPED: 'If the hospital drew only some slices, ask it to add "emptySlices": "undrawn" to its dataset.json.',
+    Cause.SKIPPED: 'If only some slices are annotated, add "emptySlices": "undrawn" to the dataset.json.',
 }
 
 
@@ -124,19 +126,19 @@ def judge(
 def not_reported(plan: Plan) -> LabelJudgement:
     """Return the hub's statement about a site that has reported no check of its labels by the end of a job."""
     why = (
-        f"That takes a site that releases the result, and {FEWEST_PATIENTS} patients; "
-        "for a classifier, as many validation patients in each of two classes."
+        f"It needs at least {FEWEST_PATIENTS} patients (for a classifier, {FEWEST_PATIENTS} validation patients in "
+        "each of two classes), and the site's policy must allow sharing the result."
     )
-    remedy = "Ask it to look at labels.html, or else at its trainer's log."
+    remedy = "Ask the hospital to review labels.html, or its trainer's log if that page is missing."
     if is_private(plan):
-        why = "In a job with noise for privacy, the result stays at the hospital."
-        remedy = "Ask it to look at labels.html."
+        why = "With differential privacy, the result stays at the hospital."
+        remedy = "Ask the hospital to review labels.html."
     if not checks_labels(plan):
         why = "With this network, the labels of volumes are not checked."
         remedy = ""
     if plan.only_tests:
-        why = "A job that only tests a model does not judge the labels by it."
-    return LabelJudgement(NOT_REPORTED, f"No check of the labels was reported. {why}", remedy)
+        why = "An evaluation does not run this check."
+    return LabelJudgement(NOT_REPORTED, f"The check for label errors has no result. {why}", remedy)
 
 
 def describe_cause(evidence: Evidence) -> str:
@@ -209,7 +211,7 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> LabelJ
         # A model that fits no site may itself confuse two labels, as it does early in its training.
         doubt = "Either the model confuses them or they are swapped; Fedward cannot tell which."
         return LabelJudgement(
-            MODEL_TOO_WEAK, f"Two labels fit the model better when they change places. {doubt}", _LOOK
+            MODEL_TOO_WEAK, f"Two labels match the predictions better when they are swapped. {doubt}", _LOOK
         )
     if own.cause is not None:
         return LabelJudgement(own.cause.value, describe_cause(own), _QUESTIONS.get(own.cause, _EXPORT))
@@ -226,18 +228,14 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> LabelJ
             cause = "where it is confident it agrees with the labels, so the scans are the likelier cause"
             question = "Ask the hospital how its scanners and patients differ, and to look at labels.html."
             return LabelJudgement(MODEL_POOR, f"The model is poor here ({compared}): {cause}.", question)
-        return LabelJudgement(UNEXPLAINED, f"Labels and model disagree ({compared}). {_EITHER}", _LOOK)
+        return LabelJudgement(UNEXPLAINED, f"Ground truth and predictions disagree ({compared}). {_EITHER}", _LOOK)
     if verdict := _poor_label(own, peers):
         return verdict
     if not has_learnt(own):
-        doubt = "Either it has learnt too little, or many labels are wrong; Fedward cannot tell which."
-        return LabelJudgement(
-            MODEL_TOO_WEAK, f"The model fits the labels too poorly to judge them ({shown}). {doubt}", _LOOK
-        )
-    limit = "Single labels may still be wrong." if pairs else NOT_COMPARED
-    return LabelJudgement(
-        NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}", is_compared=bool(pairs)
-    )
+        doubt = "Either the model is too weak, or many labels are wrong; Fedward cannot tell which."
+        return LabelJudgement(MODEL_TOO_WEAK, f"The check for label errors was inconclusive ({shown}). {doubt}", _LOOK)
+    limit = "Individual labels may still be wrong." if pairs else NOT_COMPARED
+    return LabelJudgement(NO_FAULT, f"No systematic label error was found ({shown}). {limit}", is_compared=bool(pairs))
 
 
 def _on_shared_labels(own: Evidence, peer: Evidence) -> tuple[Estimate, Estimate] | None:
@@ -279,9 +277,9 @@ def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> LabelJudgement 
         others = [each.by_label[label] for each in peers.values() if label in each.by_label]
         if _is_most([_is_found(other) and _exceeds(other, here, _LEAST_SHORTFALL_OF_ONE_LABEL) for other in others]):
             compared = f"Dice {here.mean:.1f}, against {median(each.mean for each in others):.1f} at other sites"
-            question = "Ask the hospital whether it draws this label, and to look at labels.html."
+            question = "Ask the hospital whether it annotates this structure, and to look at labels.html."
             return LabelJudgement(
-                UNEXPLAINED, f"Labels and model disagree on {label} ({compared}). {_EITHER}", question
+                UNEXPLAINED, f"Ground truth and predictions disagree on {label} ({compared}). {_EITHER}", question
             )
     return None
 
@@ -304,10 +302,10 @@ def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> LabelJudgement 
     where = sites[0] if len(sites) == 1 else "the other sites"
     return LabelJudgement(
         code,
-        f"The masks look {how} than at {where}: measured against the model's outlines, those of {name} are "
-        f"{math.exp(difference):.1f} times as large. Fedward cannot tell who is right, and other scans can have the "
-        "same effect.",
-        "Ask the hospitals where they draw the border.",
+        f"The masks look {how} than at {where}: relative to the predicted masks, those of {name} are "
+        f"{math.exp(difference):.1f} times as large. Fedward cannot tell who is right, and different scans can "
+        "have the same effect.",
+        "Ask the hospitals how they define the structure's boundary.",
     )
 
 

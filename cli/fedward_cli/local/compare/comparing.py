@@ -124,7 +124,7 @@ def compare(
         check_copies(folders)  # each run checks too, but only when it begins
         paired = PairedScores(outcome.completed, reference_of([each.variant for each in trainings]))
         # A cause may name a patient, and the page must not.
-        failures = dict.fromkeys(outcome.failures, "It has failed, and the command has printed the cause.")
+        failures = dict.fromkeys(outcome.failures, "It failed. See the command's output for the cause.")
         failures |= dict.fromkeys(_unfinished(trainings, outcome), "It has not finished yet.")
         warnings = tuple(warnings_of_runs(paired.trainings, job.data_folders(), baselines, checked))
         changes = tuple(further_changes([each.variant for each in trainings], paired.runs))
@@ -150,7 +150,7 @@ def _check_sites(request: Request) -> None:
     source = request.program
     if source and source.is_dir() and not is_bundle(source) and not request.arguments:
         raise InputError(
-            f"{source}: is no folder of sites. To divide one dataset into simulated hospitals, add --sites NUMBER; "
+            f"{source}: is not a folder of sites. To divide one dataset into simulated hospitals, add --sites NUMBER; "
             "for real hospitals, give --site NAME=DIR for each"
         )
 
@@ -168,7 +168,7 @@ def _with_test_patients(job: JobFile, say: Callable[[str], None]) -> JobFile:
     spec = job.job.spec
     if spec.data.test_share or spec.evaluation.external_sites:
         return job
-    say(f"the test patients are {TEST_FRACTION:.0%} of each site's, unless it lists its own; see --test-fraction")
+    say(f"holding out {TEST_FRACTION:.0%} of the patients at each site without its own test set (--test-fraction)")
     return changed_job(job, [Override("data.testFraction", TEST_FRACTION, "the default --test-fraction")], {})
 
 
@@ -177,5 +177,5 @@ def _configured(job: JobFile, out: Path, say: Callable[[str], None], fold: int |
     seed = job.job.spec.seed
     first = changed_job(job, with_seed(job, seed), {})
     if not Folder(folder := run_folder_of(out, FEDERATED, seed, fold)).plan.exists():
-        say("reading the sites' data, to find their patients")
+        say("reading each site's list of patients")
     return configure_job(first, View().say, folder)  # each training repeats its messages

@@ -49,7 +49,7 @@ def further_changes(variants: Sequence[Variant], runs: Sequence[Trained]) -> Ite
         elif fields:
             changes = _with_values(fields, row, reference)
             advice = _fair_reference(row, list(rows.values())) if _ALGORITHM in fields else ""
-            yield f"The row {name} also differs from {reference.variant.name} in {changes}.{advice}"
+            yield f"The variant {name} also differs from {reference.variant.name} in {changes}.{advice}"
     if alone:
         fields = sorted(set[str]().union(*alone.values()))
         yield (

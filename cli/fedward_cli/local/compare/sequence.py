@@ -103,10 +103,10 @@ def train_all(
 
 def _announcement(total: int, missing: int, durations: Sequence[float]) -> str:
     if not missing:
-        return f"the comparison has {plural(total, 'training')}, and none is missing"
+        return f"the comparison has {plural(total, 'training run')}, with nothing left to run"
     done = f", of which {total - missing} completed before" if missing < total else ""
-    estimate = "" if durations or missing == 1 else "; the expected time follows once the first one has found its pace"
-    return f"the comparison has {plural(total, 'training')}{done}{estimate}"
+    estimate = "" if durations or missing == 1 else "; a time estimate follows after the first rounds"
+    return f"the comparison has {plural(total, 'training run')}{done}{estimate}"
 
 
 def _timed(design: Design | FoldedDesign, training: Training, run: Run, view: View) -> Result:
@@ -187,7 +187,7 @@ class _TrainingView(View):
         left = self._remaining.update(progress, now)
         if self._later and left is not None:
             total = left + self._later * (now - self._began + left)
-            self._view.say(f"{in_words(total)} in all, if each training takes as long as this one")
+            self._view.say(f"{in_words(total)} in total, if each run takes as long as this one")
             self._later = 0
 
     def say(self, text: str) -> None:

@@ -13,7 +13,7 @@ from fedward_cli.report.data import explain
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.reasons import UPDATE_REFUSED, Reason
 
-_REMEDIES = {DATA_CHANGED: "Earlier rounds used the earlier data. For a model of today's data alone, start a new run."}
+_REMEDIES = {DATA_CHANGED: "Earlier rounds used the old data. To train only on the current data, start a new run."}
 
 
 def course_findings(result: Result, out: Path) -> Iterator[Finding]:
@@ -28,14 +28,14 @@ def course_findings(result: Result, out: Path) -> Iterator[Finding]:
         yield Finding(
             code="TrainedWithoutWeights",
             message="The pretrained weights were not available, so the model is probably worse than it could be.",
-            remedy="Allow their download or set FEDWARD_PRETRAINED, and train in a new --out.",
+            remedy="Allow their download or set FEDWARD_PRETRAINED, and train again with a new --out folder.",
         )
     if has_local_tensors(result, out):
         yield Finding(
             code="ModelIncomplete",
             severity="note",
-            message="Each site was scored with its own tensors of model.local. The model file lacks them.",
-            remedy="Get a site's whole model with fedward models get.",
+            message="Each site was scored with its own local layers (model.local), which are not in the model file.",
+            remedy="Export a site's complete model with fedward models get.",
         )
 
 
@@ -79,5 +79,5 @@ def _missed_rounds(result: Result) -> Iterator[Finding]:
         code=Reason.ROUND_CLOSED,
         sites=tuple(rounds),
         message=f"{subject} trained in only {counted} of {plural(result.rounds_done, 'round')}.",
-        remedy="Look at the trainer's log. For a slow site, raise rounds.deadline.",
+        remedy="Check the trainer's log. If a site is too slow, increase rounds.deadline.",
     )

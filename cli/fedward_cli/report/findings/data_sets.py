@@ -33,30 +33,31 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
         yield Finding(
             code=CASES_SET_ASIDE,
             severity="note",
-            message=f"Hospitals have set cases aside: {', '.join(aside)}. If these were hard, the scores are too high.",
-            remedy="Report the reasons with the result.",
+            message=f"Hospitals excluded cases by hand: {', '.join(aside)}. "
+            "If these were difficult cases, the scores are too high.",
+            remedy="State the exclusion criteria when you report the result.",
         )
     if sites := result.sites_with(Trait.SLICES_UNDRAWN):
         yield Finding(
             code=Trait.SLICES_UNDRAWN,
             severity="note",
             sites=sites,
-            message="Only some slices are drawn. Errors in the others are not counted, so the Dice can be too good.",
-            remedy="Test on fully drawn scans.",
+            message="Only some slices are annotated. Errors in the others do not count, so the Dice may be too high.",
+            remedy="Test on fully annotated scans.",
         )
     if sites := result.sites_with(Trait.PATIENTS_UNDECLARED):
         is_private = result.network is not None and bool(result.network.patient_privacy or result.network.score_loss)
-        effect = "the intervals may be too narrow" if result.only_tests else "the scores may be too high"
+        effect = "the CIs may be too narrow" if result.only_tests else "the scores may be too high"
         if is_private:
-            effect += ", and ε holds only for each case"
+            effect += ", and ε protects single cases, not patients"
         suspected = sites_of([each for each in warnings if each.code == NoticeCode.SAME_PATIENT_SUSPECTED])
         is_repeated = not is_private and set(sites) <= set(suspected)
         yield Finding(
             code=Trait.PATIENTS_UNDECLARED,
             severity="warning" if is_private else "note",
             sites=sites,
-            message=f"Patients were not declared. If one has several cases, {effect}.",
-            remedy='Declare them in labels.csv or dataset.json, or set "oneCasePerPatient" there.',
+            message=f"The dataset has no patient IDs. If a patient has several cases, {effect}.",
+            remedy='Add the IDs to labels.csv or dataset.json, or set "oneCasePerPatient" in dataset.json.',
             shown_in=NoticeCode.SAME_PATIENT_SUSPECTED if is_repeated else "",
         )
 
@@ -102,8 +103,8 @@ def _unsuitable_scans(result: Result, warnings: Sequence[DataWarning]) -> Iterat
             yield Finding(
                 code=code,
                 sites=(site.name,),
-                message=f"{message} They count in the scores.",
-                remedy=f"{remedy} The site's cases.csv marks them in its column scan_notes.",
+                message=f"{message} They are included in the scores.",
+                remedy=f"{remedy} To find them, see the column scan_notes in the site's cases.csv.",
             )
 
 

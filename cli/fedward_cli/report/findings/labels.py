@@ -33,16 +33,16 @@ def label_findings(result: Result) -> Iterator[Finding]:
         elif verdict.reason == NOT_REPORTED:
             message = verdict.statement or verdict.detail
             if site in too_small:
-                message = f"The labels got no verdict, because that takes {FEWEST_PATIENTS} patients at a site."
+                message = f"The check for label errors has no result. It needs at least {FEWEST_PATIENTS} patients."
             yield Finding(code=NOT_REPORTED, severity="note", sites=(site,), message=message, remedy=verdict.remedy)
     if weak := tuple(site for site, verdict in verdicts.items() if verdict.reason == MODEL_TOO_WEAK):
         yield Finding(
             code=MODEL_TOO_WEAK,
             severity="note",
             sites=weak,
-            message="The model fitted the labels too poorly to judge them. It had learnt too little when they were "
-            "checked, or many are wrong or swapped.",
-            remedy=f"If the scores are poor too, look at {LABELS_PAGE}.",
+            message="The check for label errors was inconclusive, because the predictions matched the ground truth "
+            "poorly. Either the model was too weak at that point, or many labels are wrong or swapped.",
+            remedy=f"If the scores are also poor, review the cases in {LABELS_PAGE}.",
         )
 
 

@@ -118,7 +118,7 @@ class Predictor:
         self.gaps = self._check.gaps
         if others := [label.region for label in label_values if label.region not in self._limits.confidence]:
             self.gaps += (
-                f"not calibrated: the model has no confidence limit for {show_names(others)}, so the default of "
+                f"not calibrated: the model has no confidence threshold for {show_names(others)}, so the default of "
                 f"{DEFAULT_CONFIDENCE} applies; also look at the results with the lowest confidence",
             )
 

@@ -49,7 +49,7 @@ def test_another_plan_is_refused_with_the_differences(folder, documents, good, w
     begin(folder, documents)
     other = load_job(write(good), ["rounds.count=5", "training.loss=DiceCE"])
 
-    with pytest.raises(InputError, match="contains a run of another plan") as error:
+    with pytest.raises(InputError, match="contains a run with different settings") as error:
         begin(folder, other)
 
     assert error.value.messages[1:] == (

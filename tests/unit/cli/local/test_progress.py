@@ -155,7 +155,7 @@ def test_prepared_cases_get_a_line_for_each_quarter_or_minute(documents: JobFile
     table.show(with_preparation(waiting, {"north": 0.4}))
     table.close()
 
-    assert [line.partition("; cases prepared: ")[2] for line in lines] == [f"north {each}%" for each in percents]
+    assert [line.partition("; cases preprocessed: ")[2] for line in lines] == [f"north {each}%" for each in percents]
     assert "Preparing 40%" in screen.getvalue()
 
 

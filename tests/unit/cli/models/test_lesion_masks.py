@@ -85,7 +85,7 @@ def test_a_dicom_series_gets_neither_the_mask_that_is_named_like_a_slice_nor_tha
         write_series(tmp_path / "export/plain", image, modality="MR", SeriesNumber=number)
         for file in list((tmp_path / "export/plain").glob("*.dcm")):
             file.rename(file.with_suffix(f".{number}"))
-    with pytest.raises(InputError, match="none of the scans"):
+    with pytest.raises(InputError, match="no mask for any of the scans"):
         api.predict(bundle, tmp_path / "export", masks=site / "masks", out=tmp_path / "out")
 
 
@@ -168,5 +168,5 @@ def test_a_mask_in_a_patients_folder_serves_only_that_patient(bundle, site, tmp_
     (own,) = api.predict(bundle, tmp_path / f"new/{patient}/scan.nii", out=tmp_path / "own", **options).scans
 
     assert own.classes
-    with pytest.raises(InputError, match="none of the scans"):
+    with pytest.raises(InputError, match="no mask for any of the scans"):
         api.predict(bundle, tmp_path / f"new/{other}/scan.nii", out=tmp_path / "other", **options)

@@ -265,7 +265,7 @@ def test_a_source_that_cannot_take_part_is_refused(name, text, message, tmp_path
         (["c"], "must look like"),
         (["B_1=/"], "use lower-case letters"),
         (["b=nowhere"], "there is no folder nowhere"),
-        (["a=/", "a=/"], "second site"),
+        (["a=/", "a=/"], "already has this name"),
     ],
 )
 def test_a_wrong_site_option_is_named(options, message):
@@ -326,7 +326,7 @@ def test_a_conflict_in_a_job_without_a_source_is_not_blamed_on_its_sites(sites):
     ("options", "message"),
     [
         ({"sites": {"a=b": "."}}, "sites['a=b']: use lower-case letters"),
-        ({"sites": {"a": ""}}, "sites['a']: names no folder"),
+        ({"sites": {"a": ""}}, "sites['a']: the folder is missing"),
         ({"sites": {"a": "."}, "external_sites": {"b": "nowhere"}}, "external_sites['b']: there is no folder nowhere"),
         ({"sites": {"a": "."}, "external_sites": {"b": "."}}, "external_sites b: a training site has this name or"),
         ({"external_sites": {"b": "."}}, "the job: spec.evaluation.externalSites: leaves no site that trains"),

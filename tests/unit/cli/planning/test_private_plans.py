@@ -145,8 +145,9 @@ def test_a_completed_job_without_scores_says_once_that_it_cannot_judge_its_model
     warnings = tuple(Problem.of("SettingsDoubtful", each) for each in job.cautions() if is_local)
     result = result_of(Attempt(job.plan(), 1), History(tmp_path), now, Ending("Completed", now, problems=warnings))
 
-    (found,) = (each for each in result.problems if "may end without any score" in each.detail)
-    assert "cannot tell" in found.statement
+    (found,) = (each for each in result.problems if "no held-out patient was scored" in each.detail)
+    assert "performance is unknown" in found.statement
+    assert not any("may end without any score" in each.detail for each in result.problems)
 
 
 def test_a_table_with_one_scan_for_each_patient_declares_them_and_keeps_the_split(tmp_path):

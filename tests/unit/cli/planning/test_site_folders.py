@@ -76,9 +76,9 @@ def test_a_program_runs_on_a_folder_of_sites(sites):
     ("more", "options", "message"),
     [
         (["a!/dataset.json"], {}, "no name of its own"),
-        ([], {"sites": ["a=."]}, "second site"),
+        ([], {"sites": ["a=."]}, "two sites are named"),
         ([], {"sites": ["test=."]}, "not external"),
-        ([], {"external_sites": ["test=."]}, "second site"),
+        ([], {"external_sites": ["test=."]}, "two sites are named"),
         ([], {"arguments": ["train.py"]}, "--site sites"),
     ],
 )

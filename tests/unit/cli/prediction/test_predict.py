@@ -139,7 +139,7 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     folders.save(tmp_path / "scans/lost.nii.gz", image, np.eye(4))
     assert predict(run, "scans", "--out=out", "--label=spleen=1") == 0
     notes = {row["case"]: row["note"] for row in table(tmp_path / "out")}
-    assert re.fullmatch(r"the confidence of spleen is [^;]*; check its outline", notes["a"]), "it is untrained"
+    assert re.fullmatch(r"the confidence of spleen is [^;]*; review its mask", notes["a"]), "it is untrained"
     assert "no geometry" in notes["lost"]
     assert "NaN" in notes["holes"]
     assert "Hounsfield" in notes["raw"]
@@ -147,7 +147,7 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     assert all(warning.lower() in page(tmp_path / "out").lower() for warning in notes["raw"].split(". "))
     printed = capsys.readouterr()
     assert "5 of 5 results need a look" in printed.out
-    assert ". Apart from that, not every check" in printed.out
+    assert "not checked: whether the scans" in printed.out
     assert len((printed.out + printed.err).splitlines()) == 4
     assert printed.out.splitlines()[2].startswith("partial:")
 
@@ -182,7 +182,7 @@ def test_a_model_without_profiles_gives_a_confidence_and_states_what_it_cannot_c
     assert all(gap in page(tmp_path / "out").lower() for gap in ("not checked:", "not calibrated:", "not known:"))
     printed = capsys.readouterr().out
     assert "not known: the geometry" in printed
-    assert "not every check was possible" in printed
+    assert "not checked: whether the scans" in printed
 
 
 def test_a_time_series_is_refused_with_a_remedy_that_needs_no_other_model(run, tmp_path):
@@ -213,7 +213,7 @@ def test_results_are_replaced_only_on_request_and_inputs_never(run, tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("scans model", "is no model"),
+        ("scans model", "No trained model found"),
         ("nothing scans", "no such folder"),
         ("model scans nothing", "nothing: there is no such"),
         ("model scans --label=lung=1", "no region lung"),

@@ -40,7 +40,7 @@ from fedward_protocol.tensors import read_tensors
 pytestmark = pytest.mark.torch
 
 PRIVATE = {"differentialPrivacy": {"targetEpsilon": 3}}
-UNFAMILIAR = "unlike those that trained"
+UNFAMILIAR = "unlike the training scans"
 
 
 def save(path, pixels):
@@ -108,7 +108,9 @@ def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("training", "noted", "gap"), [(20, ["stripes"], "is a fixed one"), (14, [], "not checked")])
+@pytest.mark.parametrize(
+    ("training", "noted", "gap"), [(20, ["stripes"], "uses a default threshold"), (14, [], "not checked")]
+)
 def test_with_few_validation_patients_scans_are_checked_if_enough_train(study, tmp_path, training, noted, gap):
     data = shutil.copytree(study.data, tmp_path / "data")
     names = [f"case{number:02}" for number in range(31)]

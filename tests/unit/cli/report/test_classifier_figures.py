@@ -271,7 +271,7 @@ def test_several_targets_are_scored_by_their_own_rules_or_not_at_all(tmp_path, a
     ("sizes", "expected_text"),
     [
         (((80, 20), (20, 80)), "among cases of the same hospital"),
-        (((50, 0), (0, 50)), "no hospital has enough of both classes"),
+        (((50, 0), (0, 50)), "no hospital has enough cases of both classes"),
     ],
 )
 def test_scores_that_only_recognise_the_hospital_get_a_warning(tmp_path, sizes, expected_text):

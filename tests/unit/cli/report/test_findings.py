@@ -8,7 +8,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from tests.unit.cli import runs
 
+from fedward_cli import api
 from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.findings import DataFinding, in_full
 from fedward_cli.local.insight import wrong_labels_learnt
 from fedward_cli.local.outdated import mark_if_outdated, record_data
 from fedward_cli.records import (
@@ -274,3 +276,59 @@ def test_undeclared_patients_get_no_note_if_all_their_sites_have_a_warning(tmp_p
     warning = DataWarning(code="SamePatientSuspected", sites=suspected, message="cases may belong to one patient")
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
     assert ("PatientsUndeclared" in shown(tmp_path, runs.result(sites=sites))) == is_shown
+
+
+@pytest.mark.parametrize(("state", "is_judged"), [("Completed", True), ("Stopped", False), ("Failed", False)])
+def test_only_a_completed_run_is_warned_of_a_poor_model(tmp_path, state, is_judged):
+    sites = runs.site_results(runs.SITES, 6, metrics=POOR)
+    result = runs.result(sites=sites, segmentation={"regions": ["liver"]}, state=state)
+    assert ("PredictionsTooLarge" in shown(tmp_path, result)) == is_judged
+
+
+@pytest.mark.parametrize(
+    ("code", "needs_action", "is_printed"),
+    [("NamesMatched", True, False), ("NearCopies", False, False), ("NearCopies", True, True), ("New", False, True)],
+)
+def test_only_known_harmless_notes_are_left_to_the_report(tmp_path, code, needs_action, is_printed):
+    warning = DataWarning(code=code, sites=("north",), message="some cases", needs_action=needs_action)
+    write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
+    assert code in shown(tmp_path, runs.result())
+    assert (code in " ".join(problems(runs.result(), tmp_path))) == is_printed
+
+
+@pytest.mark.parametrize(
+    ("code", "earlier_site", "is_repeated"),
+    [("StrayPixels", "north", False), ("StrayPixels", "south", True), ("SamePatientSuspected", "north", True)],
+)
+def test_an_earlier_warning_is_repeated_only_if_it_undermines_the_scores(tmp_path, code, earlier_site, is_repeated):
+    warning = DataWarning(code=code, sites=("north",), message="some odd cases")
+    write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
+    printed = list(in_full([DataFinding(warning.model_copy(update={"sites": (earlier_site,)}))]))
+
+    (line,) = problems(runs.result(), tmp_path, printed)
+
+    assert code in line
+    assert ("odd cases" in line) == is_repeated
+
+
+def test_a_notebook_shows_the_scores_with_the_cautions_about_them(tmp_path):
+    metrics = {"dice": Mean(sum=4.5, count=6)}
+    sites = runs.site_results(("north", "<b>"), 6, metrics=metrics, traits=("PatientsUndeclared", "SlicesUndrawn"))
+    run = api.open_run(runs.write(tmp_path, runs.result(sites=sites, metric="dice")))
+
+    cell = run._repr_html_()
+
+    assert "<table" in cell
+    assert "<b>" not in cell
+    for expected in ("Dice 0.750", "PatientsUndeclared", "SlicesUndrawn"):
+        assert expected in cell
+        assert expected in str(run)
+    comparison = api.Comparison(tmp_path, (), {("federated", 0): run, ("federated", 1): run})
+    assert comparison._repr_html_().count("SlicesUndrawn") == 1
+
+
+def test_a_shortened_table_of_sites_keeps_the_worst_one(tmp_path):
+    good = runs.site_results(tuple("abcdefg"), 6, metrics={"dice": Mean(sum=5.4, count=6)})
+    poor = runs.site_results(("zurich",), 6, metrics={"dice": Mean(sum=3, count=6)})
+    lines = achievements(runs.result(sites=(*good, *poor), metric="dice"), tmp_path)
+    assert any(line.startswith("zurich") and "0.500" in line for line in lines)

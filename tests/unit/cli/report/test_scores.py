@@ -326,7 +326,7 @@ def test_a_site_with_one_class_is_pooled_but_not_compared_with_training_alone(tm
 @pytest.mark.parametrize(("delivered", "is_named"), [(2, True), (6, False)])
 def test_the_summary_names_a_delivered_model_that_is_not_the_last(tmp_path, delivered, is_named):
     result = runs.result(metric="dice", model={"round": delivered, "digest": ""})
-    assert ("the model is that of round 2 of 6, with the best dice" in achievements(result, tmp_path)) == is_named
+    assert ("Best checkpoint: round 2 of 6, by validation Dice." in achievements(result, tmp_path)) == is_named
 
 
 def test_the_duration_of_a_continued_run_is_not_given_as_that_of_all_rounds(tmp_path):

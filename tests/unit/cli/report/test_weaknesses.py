@@ -18,7 +18,7 @@ from fedward_protocol.plan import Model, Network, Training
 
 GOOD = {"dice": 0.8, "dice_liver": 0.9, "dice_cyst": 0.7, "too_large": 0.1, "too_many_pieces": 0.2}
 FINDINGS = {
-    "dice_cyst": (0.05, "The model hardly finds cyst (Dice 0.050) in the validation cases."),
+    "dice_cyst": (0.05, "The model largely fails to detect cyst (Dice 0.050) in the validation cases."),
     "too_large": (0.5, "In the validation cases, 50 % of the structures are predicted over 2 times as large"),
     "too_many_pieces": (0.75, "In the validation cases, 75 % of the structures are predicted in far more pieces"),
 }
