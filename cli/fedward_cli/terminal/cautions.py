@@ -21,7 +21,6 @@ _BACKGROUND = (
     LABELS_CONTRADICTED,
     NOT_REPORTED,
     NoticeCode.LABEL_INTENSITY_UNUSUAL,
-    NoticeCode.NAMES_MATCHED,
     NoticeCode.NEAR_COPIES,
 )
 """The codes whose notes sound runs have too, and which do not mean that a score is wrong.

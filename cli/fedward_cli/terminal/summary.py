@@ -136,8 +136,8 @@ def _checkpoint(result: Result) -> Iterator[str]:
     if result.ended_early:
         yield result.ended_early
     if result.metric and result.model and result.model.round < result.rounds_done:
-        metric = wording.title(result.metric)
-        yield f"Best checkpoint: round {result.model.round} of {result.rounds_done}, by validation {metric}."
+        metric = f"{wording.curve_cases(result)} {wording.title(result.metric)}"
+        yield f"Best checkpoint: round {result.model.round} of {result.rounds_done}, by {metric}."
 
 
 def _sites(split: SplitScores, result: Result) -> Iterator[str | Table]:
@@ -198,6 +198,8 @@ def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
         yield f"{split.term.capitalize()} scores"
     if split.split != "test":
         yield f"  {wording.sentence(split.meaning)}"
+    if split.selection:
+        yield f"  {split.selection}"
     if labels := _by_label(split, result):
         yield f"  {labels}"
     rows = [[split.name(score.metric), wording.figure(score), wording.basis(score)] for score in others]

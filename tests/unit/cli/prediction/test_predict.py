@@ -146,7 +146,7 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     assert "trained at 2 × 2 × 2 mm" in notes["fine"]
     assert all(warning.lower() in page(tmp_path / "out").lower() for warning in notes["raw"].split(". "))
     printed = capsys.readouterr()
-    assert "5 of 5 results need a look" in printed.out
+    assert "5 of 5 results flagged for review" in printed.out
     assert "not checked: whether the scans" in printed.out
     assert len((printed.out + printed.err).splitlines()) == 4
     assert printed.out.splitlines()[2].startswith("partial:")

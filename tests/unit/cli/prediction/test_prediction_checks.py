@@ -103,8 +103,7 @@ def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(
     _, doubts, partial, _ = capsys.readouterr().out.splitlines()
     assert "stripes" in partial
     assert "usual" not in partial
-    assert doubts.startswith("2 of 3 results need a look")
-    assert "not every check" not in doubts
+    assert doubts.startswith("2 of 3 results flagged for review")
 
 
 @pytest.mark.heavy

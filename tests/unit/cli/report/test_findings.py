@@ -287,7 +287,7 @@ def test_only_a_completed_run_is_warned_of_a_poor_model(tmp_path, state, is_judg
 
 @pytest.mark.parametrize(
     ("code", "needs_action", "is_printed"),
-    [("NamesMatched", True, False), ("NearCopies", False, False), ("NearCopies", True, True), ("New", False, True)],
+    [("ClassTiny", False, False), ("NearCopies", False, False), ("NearCopies", True, True), ("New", False, True)],
 )
 def test_only_known_harmless_notes_are_left_to_the_report(tmp_path, code, needs_action, is_printed):
     warning = DataWarning(code=code, sites=("north",), message="some cases", needs_action=needs_action)
