@@ -38,7 +38,7 @@ def run_with_samples(folder, metric, *options):
     assert result.score == pytest.approx(fmean(scores.values()), abs=1e-4)
     assert {each.patients for each in result.scores if (each.split, each.metric) == ("validation", metric)} == {12}
     assert len(read_findings(findings_path(state), plan).cases) == 8
-    assert "validation sample" in printed
+    assert "a sample of them" in printed
     assert "a fixed sample of about 40 %" in (out / "report.html").read_text()
     return result, curve
 

@@ -43,7 +43,7 @@ class Prediction:
     Attributes:
         case: the scan's name in the table and in the names of its results.
         scan: the scan's first file.
-        notes: the reasons why the result needs a look. A result without a note can still be wrong.
+        notes: the reasons why the result needs a review. A result without a note can still be wrong.
         failure: the cause if the scan has no result, and otherwise None.
         label_map: the file of a segmentation's label map.
         regions: a segmentation's regions, by name.

@@ -176,25 +176,27 @@ def _by_site(split: SplitScores, result: Result) -> Table:
     return Table(header, rows).without_empty_columns()
 
 
-def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
-    """Yield the lines with a split's scores over all sites.
-
-    A segmentation shows its main metric and the clinical scores. Distances such as HD95 need the report's explanations.
-    """
-    headline = [split.headline] if split.headline else []
-    others = [score for score in split.overall if score not in headline]
-    if result.regions and headline:
+def _further_scores(split: SplitScores, result: Result) -> list[Score]:
+    """Return the overall scores that follow the headline."""
+    others = [score for score in split.overall if score != split.headline]
+    if result.regions and split.headline:
+        # Distances such as HD95 need the report's explanations.
         others = [score for score in others if score.metric in split.clinical]
-    if result.decision_rule and headline:
+    if result.decision_rule and split.headline:
         others = [score for score in others if score.metric not in _DETAILS_OF_CLASSIFIERS]
     if len(split.sites) == 1:
         # With one site, this would only repeat the AUC.
         others = [score for score in others if score.metric != WITHIN_SITES]
-    for score in headline:
-        yield _headline(split, score, result)
-        if cause := split.why_no_interval(score):
+    return others
+
+
+def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
+    """Yield the lines with a split's scores over all sites."""
+    if split.headline:
+        yield _headline(split, split.headline, result)
+        if cause := split.why_no_interval(split.headline):
             yield f"  {cause}"
-    if not headline:
+    else:
         yield f"{split.term.capitalize()} scores"
     if split.split != "test":
         yield f"  {wording.sentence(split.meaning)}"
@@ -202,6 +204,7 @@ def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
         yield f"  {split.selection}"
     if labels := _by_label(split, result):
         yield f"  {labels}"
+    others = _further_scores(split, result)
     rows = [[split.name(score.metric), wording.figure(score), wording.basis(score)] for score in others]
     yield from _first_rows(Table(["", "", ""], rows), _MOST_METRICS)
     if gains := split.gains():

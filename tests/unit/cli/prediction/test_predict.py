@@ -148,8 +148,8 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     printed = capsys.readouterr()
     assert "5 of 5 results flagged for review" in printed.out
     assert "not checked: whether the scans" in printed.out
-    assert len((printed.out + printed.err).splitlines()) == 4
-    assert printed.out.splitlines()[2].startswith("partial:")
+    assert len((printed.out + printed.err).splitlines()) == 6
+    assert printed.out.splitlines()[-2].startswith("volumes may be too small")
 
 
 def test_every_file_among_the_inputs_is_accounted_for(run, tmp_path, capsys):
