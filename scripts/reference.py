@@ -53,9 +53,8 @@ PLANNED_FIELDS = (
 )
 """The fields of a job that exist for its plan to fill in. The reference folds them away, with the fields below them."""
 UNEXPANDED_FIELDS = {
-    "FederatedJob status": ("repeated", "duration", "choices", "dataWarnings", "outlook", "conditions"),
+    "FederatedJob status": ("repeated", "duration", "choices", "dataWarnings", "outlook", "sites", "conditions"),
     "FederatedSite status": ("conditions",),
-    "SiteJob status": ("approval", "approvedStudy", "coveredBy", "requeued", "disk", "conditions"),
     "SitePolicy status": (
         "datasets[].declaredSplit",
         "datasets[].optOuts",
@@ -103,12 +102,12 @@ def _resources() -> Iterator[str]:
         yield f"## {spec['names']['kind']}"
         yield schema.get("description", "")
         yield f"Scope: {spec['scope']}. Short name: `{spec['names']['shortNames'][0]}`."
+        if kind.name == "SiteJob":
+            yield "Only operators write it. `fedward review` shows a job, and `kubectl explain sjob` lists the fields."
+            continue
         for part in ("spec", "status"):
             heading = f"{kind.name} {part}"
             yield f"### {heading}"
-            if heading == "SiteJob spec":
-                yield "The hub derives it from the FederatedJob. Read it with `fedward review`."
-                continue
             rows = {row[0].strip("`"): row for row in _fields(schema["properties"][part], "")}
             for path in UNEXPANDED_FIELDS.get(heading, ()):
                 _take(rows, _fields_below(path, rows))
