@@ -49,6 +49,7 @@ _OUTDATED = (
     "model-card.md",
     "tables/scores.csv",
     "tables/baselines.csv",
+    "tables/baselines-healthy.csv",
     "tables/roc.csv",
     "tables/calibration.csv",
     "run/baselines",

@@ -24,6 +24,7 @@ from fedward_protocol.files import write_file
 _NAMES_IN_LOGS = (r"\bcase (.+?) (?:cannot|has|needs|is) ", r"[\w.-]*\w", r"[\w-]+", r"[^\W_]+")
 """Patterns that find possible case names in a log line: Fedward's "case NAME" first, then ever shorter words."""
 _PICTURE = b"data:image/"
+_PATIENT_DOTS = b'<table class="dots">'
 
 
 class SiteFiles:
@@ -42,11 +43,15 @@ class SiteFiles:
     def copies_of(self, pseudonyms: Collection[str]) -> list[Copy]:
         """Return the files and folders that the run has written for this site and that hold data of these patients."""
         selection = Selection(self._key, self._cohort, pseudonyms)
-        copies = [*copies_at_rest(self._folder.trainer(self._site), selection), *self._beyond_the_trainer(selection)]
+        at_trainer = list(copies_at_rest(self._folder.trainer(self._site), selection))
+        copies = [*at_trainer, *self._beyond_the_trainer(selection)]
         examples = self._folder.out / EXAMPLES / f"{self._site}.npz"
         pictured = "test" if self._plan.only_tests else "validation"
         if pictured in selection.parts and examples.exists():
             copies += [Copy.whole(examples, Content.PICTURES), *_in_report(self._folder.out)]
+        elif selection.parts & {"validation", "test"} and any(copy.content is Content.SCORES for copy in at_trainer):
+            # The report comes last, because it is drawn again from the scores that remain.
+            copies += _in_report(self._folder.out, _PATIENT_DOTS, Content.UNNAMED_SCORES)
         return copies
 
     def copies_of_departed(self) -> list[Copy]:
@@ -92,6 +97,8 @@ class SiteFiles:
             yield from copies_at_rest(Folder(earlier).trainer(site), selection)
             if "validation" in selection.parts:
                 yield from _in_report(earlier)
+            elif "test" in selection.parts:
+                yield from _in_report(earlier, _PATIENT_DOTS, Content.UNNAMED_SCORES)
         # Any word can be in a log, so only a name that the cohort has is searched there.
         if selection.patients:
             for process in (f"trainer-{site}", f"examples-{site}", f"baseline-{site}", "baseline-.central"):
@@ -109,16 +116,16 @@ def erase_departed(folder: Folder) -> None:
         files.erase(files.copies_of_departed(), Cause.OPT_OUT)
 
 
-def _in_report(out: Path) -> Iterator[Copy]:
-    """Yield the run's HTML report as a file with patient data, if it contains pictures of validation cases.
+def _in_report(out: Path, sign: bytes = _PICTURE, content: Content = Content.PICTURES) -> Iterator[Copy]:
+    """Yield the run's HTML report as a file with patient data, if it contains the bytes `sign`.
 
-    To erase a patient from the report, it is written again with the remaining pictures.
+    To erase a patient from the report, it is written again with the remaining pictures and scores.
     """
     from fedward_cli.report import write_report
 
     report = out / REPORT
-    if report.exists() and _PICTURE in report.read_bytes():
-        yield Copy(report, Content.PICTURES, partial(write_report, out))
+    if report.exists() and sign in report.read_bytes():
+        yield Copy(report, content, partial(write_report, out))
 
 
 def _in_log(log: Path, selection: Selection) -> Iterator[Copy]:

@@ -66,12 +66,13 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
     common = ["examples", "--plan", str(folder.plan), "--model", str(folder.model)]
     if rule := result.decision_rule:
         common += ["--thresholds", json.dumps(rule.thresholds())]
-    await asyncio.gather(
-        *(
-            train(f"examples-{site}", threads, *common, "--data", str(sites[site]), "--out", str(out))
-            for site, out in missing.items()
-        )
-    )
+    if result.model:
+        common += ["--digest", result.model.announced_digest or result.model.digest]
+    drawings = []
+    for site, out in missing.items():
+        own = ["--data", str(sites[site]), "--state", str(folder.trainer(site)), "--out", str(out)]
+        drawings.append(train(f"examples-{site}", threads, *common, *own))
+    await asyncio.gather(*drawings)
 
 
 def write_label_pages(folder: Folder, plan: Plan) -> None:

@@ -24,17 +24,18 @@ class ComparedScore(Record):
         seeds: the score of each training, by its seed.
         reference: the name of the variant that is subtracted.
         difference: `value` minus that of the reference; None for the reference itself, or without one.
-        low: the lower limit of the difference's 95 % interval, which pairs the patients; None if they allow none.
+        low: the lower limit of the difference's 95% CI, which pairs the patients; None if they allow none.
         high: its upper limit.
         patients: the number of scored patients, or of cases if a site has not declared its patients.
         steps: the mean number of optimiser steps of a training, added up over its sites; None if they are unknown.
         cpu_seconds: the mean CPU time of a training; None if it was not measured.
-        value_low: the lower limit of the 95 % interval of `value` itself; None if the patients allow none.
+        value_low: the lower limit of the 95% CI of `value` itself; None if the patients allow none.
         value_high: its upper limit.
         rare_classes: the classes that have too few patients for an interval of the AUC.
         secondary: a classifier's "accuracy", or the "false_alarms" of a segmentation in patients who lack a region.
         folds: the number of folds whose tests are joined; None without a cross-validation.
         is_held_out_set: whether the split "external" has patients who are not those of another hospital.
+        by_fold: the score on each fold's test patients, by the fold's number; a fold without a score is left out.
     """
 
     variant: str
@@ -57,3 +58,4 @@ class ComparedScore(Record):
     secondary: ComparedScore | None = None
     folds: Count | None = Field(None, exclude_if=lambda value: value is None)
     is_held_out_set: bool = Field(default=False, exclude_if=lambda value: not value)
+    by_fold: dict[int, Value] = Field(default={}, exclude_if=lambda value: not value)

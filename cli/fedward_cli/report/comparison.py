@@ -16,16 +16,17 @@ from fedward_cli.errors import InputError, printable
 from fedward_cli.records import RESULT, SPLITS, Result, Score, Split, read_result, scores_of
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.report import charts, wording
+from fedward_cli.report.evaluated import evaluated_datasets, evaluated_model
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.joined_folds import ALL_FOLDS, JoinedFolds
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.continued import count_changed_labels, have_common_origin
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained
-from fedward_cli.report.paired.tables import INTERVALS, SplitTables, notes_on, tables_of
+from fedward_cli.report.paired.tables import INTERVALS, SplitTables, notes_on, tables_of, write_scores
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
-from fedward_cli.report.spreadsheets import write_csv
+from fedward_cli.report.spreadsheets import write_scores_by_run
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.files import write_file
 from fedward_protocol.plan.effects import SplitEffect, fields_where
@@ -33,6 +34,8 @@ from fedward_protocol.scores.clinical import OF_LESIONS
 
 _LONGEST_SETTING = 48
 _SPLIT_SEED = "data.splitSeed"
+_OF_TRAINING = ("ancestors", "rounds.", "aggregation.", "model.initial")
+"""The settings that say nothing about an evaluation, once its model is named."""
 _FOLD = "data.fold.number"
 _SPLIT_SETTINGS = fields_where(lambda effect: effect.split in (SplitEffect.TEST, SplitEffect.VALIDATION))
 
@@ -47,6 +50,7 @@ class RunComparison:
 
     Attributes:
         folds: The joined scores, if the runs are all folds of one cross-validation.
+        are_evaluations: Whether each run only tested a given model.
 
     Raises:
         InputError: A folder has no result, is damaged, or is given twice.
@@ -61,6 +65,8 @@ class RunComparison:
                 raise InputError(f"{given}: is given twice; name different runs")
         self.names = short_names(paths)
         self.results = [read_result(path) for path in paths]
+        self.are_evaluations = all(result.only_tests for result in self.results)
+        self._paths = paths
         self._boards = [{each.split: each for each in scoreboard(result)} for result in self.results]
         self._findings = list(map(findings_of, self.results, paths))
         self._settings = [read_settings(path) for path in paths]
@@ -87,7 +93,8 @@ class RunComparison:
         A run and its continuations are also paired if patients have left or joined, on the cases that all have scored.
         """
         is_paired = self._paired.is_complete and (self._paired.has_same_cases or have_common_origin(self._paired.runs))
-        return list(tables_of(self._paired.shown, self._paired.counted)) if is_paired else []
+        subject = "evaluation" if self.are_evaluations else "training"
+        return list(tables_of(self._paired.shown, self._paired.counted, subject)) if is_paired else []
 
     def scores(self) -> Table:
         """Return a table of the overall scores, with a column for each run and a row for each split and metric.
@@ -103,13 +110,17 @@ class RunComparison:
         return Table(["split", "metric", *self.names], [[*key, *row] for key, row in rows.items()])
 
     def facts(self) -> Table:
-        """Return a table of each run's state, rounds, duration and uploaded bytes."""
-        facts = [_facts(result) for result in self.results]
-        return Table(["run", *self.names], [[name, *(each[name] for each in facts)] for name in facts[0]])
+        """Return a table of each run's state, duration and cost, and of each evaluation's model and datasets."""
+        facts = list(map(_facts, self._paths, self.results))
+        names = dict.fromkeys(name for each in facts for name in each)
+        return Table(["run", *self.names], [[name, *(each.get(name, UNKNOWN) for each in facts)] for name in names])
 
     def differences(self) -> Table:
         """Return a table of the settings that differ between the runs whose plans can be read."""
-        return differing_settings(self.names, self._settings)
+        table = differing_settings(self.names, self._settings)
+        if not self.are_evaluations:
+            return table
+        return Table(table.header, [row for row in table.rows if not row[0].startswith(_OF_TRAINING)])
 
     def notes(self) -> Iterator[str]:
         """Yield the caveats for comparing the runs, such as different test patients, and each run's own findings."""
@@ -166,11 +177,13 @@ class RunComparison:
             )
 
     def write(self, out: Path) -> Path:
-        """Write `comparison.html` and `comparison.csv` into a folder, and return the page."""
+        """Write `comparison.html`, `comparison.csv` and, for paired runs, `paired.csv`, and return the page."""
         out.mkdir(parents=True, exist_ok=True)
-        runs = self.scores_by_run().items()
-        rows = ((name, *score.model_dump().values()) for name, scores in runs for score in scores)
-        write_csv(out / "comparison.csv", ("run", *Score.model_fields), rows)
+        write_scores_by_run(out / "comparison.csv", self.scores_by_run())
+        if self.paired():
+            write_scores(out / "paired.csv", self._paired.shown)
+        else:
+            (out / "paired.csv").unlink(missing_ok=True)
         details = [self._details(split) for split in SPLITS if self._having(split)]
         page = out / "comparison.html"
         write_file(page, render("comparison.html", comparison=self, details=details))
@@ -270,7 +283,15 @@ def _folds(result: Result) -> list[tuple[str, int]]:
     return [(site.name, site.validation_fold) for site in result.sites if site.validation_fold is not None]
 
 
-def _facts(result: Result) -> dict[str, str]:
+def _facts(out: Path, result: Result) -> dict[str, str]:
+    if result.only_tests:
+        return {
+            "state": result.state,
+            "model": evaluated_model(out, result),
+            "model's SHA-256": result.model.digest[:12] if result.model else UNKNOWN,
+            "evaluated on": evaluated_datasets(result),
+            "duration": wording.duration(result),
+        }
     return {
         "state": result.state,
         "rounds": f"{result.rounds_done} of {result.rounds_planned}",

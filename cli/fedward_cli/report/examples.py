@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import zipfile
 import zlib
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ from fedward_cli.records import EXAMPLES
 from fedward_protocol.scores import brats
 
 BRATS_NAMES = brats.NAMES
+_MOST_FEATURED = 4
 _LINE_WIDTH = 5
 """The width of outlines in pixels. The report shows slices at less than half their size."""
 
@@ -33,6 +34,8 @@ class Example:
     explained: str = ""
     """The class of a classifier's heat map. Such an example has two images: the scan, and the scan with that map."""
     note: str = ""
+    rank: str = ""
+    """The case's rank at its site, such as "worst of 12"; empty if it was not chosen by its score."""
 
 
 def read_examples(out: Path, *, is_2d: bool = False) -> list[Example]:
@@ -48,10 +51,23 @@ def read_examples(out: Path, *, is_2d: bool = False) -> list[Example]:
             with np.load(path, allow_pickle=False) as arrays:
                 labels = arrays["labels"].tolist()
                 drawn = _heat_map if "heat_0" in arrays else partial(_example, is_2d=is_2d)
-                found += [drawn(path.stem, str(label), index, arrays) for index, label in enumerate(labels)]
+                own = [drawn(path.stem, str(label), index, arrays) for index, label in enumerate(labels)]
+                found += [replace(each, rank=str(arrays.get(f"rank_{index}", ""))) for index, each in enumerate(own)]
         except (OSError, ValueError, KeyError, EOFError, zipfile.BadZipFile, zlib.error):
             continue
     return found
+
+
+def featured_examples(examples: Sequence[Example]) -> list[Example]:
+    """Return the examples that the report shows unfolded."""
+    if len(examples) <= _MOST_FEATURED:
+        return list(examples)
+    if not all(each.rank and each.dice is not None for each in examples):
+        # Without a common score, each site's first case comes before any site's second.
+        return sorted(examples, key=lambda each: each.label)[:_MOST_FEATURED]
+    worst, *between, best = sorted(examples, key=lambda each: each.dice or 0.0)
+    medians = [each for each in between if each.rank.startswith("median")] or between
+    return [worst, medians[(len(medians) - 1) // 2], best]
 
 
 def _heat_map(site: str, label: str, index: int, arrays: Any) -> Example:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.folders.fold_tests import read_fold_test
-from fedward_cli.records import Score, read_configuration
+from fedward_cli.records import Score, read_configuration, scores_of
 from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
+from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.report import wording
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition
 from fedward_cli.report.scoreboard import scoreboard
+from fedward_cli.report.site_classes import SiteClasses, scored_classes
 from fedward_cli.report.table import Table
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.summaries import Summaries
@@ -40,20 +42,38 @@ class JoinedFolds:
         self._parts = {name: part for parts in by_site.values() for name, part in parts.items()}
         groups = {"": self._parts} | by_site
         self.scores = tuple(score for site, parts in groups.items() for score in self._joined(site, parts))
+        self._board = scoreboard(self._result.model_copy(update={"scores": self.scores})) if self.scores else []
         self.heading = f"Cross-validation: the tests of all {len(partition.runs)} folds together"
 
     def table(self) -> Table:
-        """Return a row for each metric, followed by the main metric at each site and for each region or class."""
+        """Return a row for each metric, followed by the main metric for each fold, site, and region or class."""
         rows: list[tuple[str, Score | None]] = []
-        for board in scoreboard(self._result.model_copy(update={"scores": self.scores})) if self.scores else ():
+        for board in self._board:
             metric = board.main[0]
             rows += [(board.name(each.metric), each) for each in board.overall]
+            for run in self._partition.runs:
+                rows.append((f"{board.name(metric)} in fold {run.fold.number}", _test_score(run, metric)))
             if len(board.sites) > 1:
                 rows += [(f"{board.name(metric)} at {site}", board.get(site, metric)) for site in board.sites]
             if len(board.labels) > 1:
                 rows += [(board.name(metric, label), board.get("", metric, label)) for label in board.labels]
-        cells = [[name, wording.figure(score), wording.basis(score)] for name, score in rows if score]
+        cells = [_row(name, score) for name, score in rows if score]
         return Table(["metric", "value (95% CI)", "basis"], cells)
+
+    def scores_by_fold(self) -> dict[str, Sequence[Score]]:
+        """Return each fold's own test scores by its name, followed by the joined ones."""
+        scores: dict[str, Sequence[Score]] = {}
+        for run in self._partition.runs:
+            scores[f"fold {run.fold.number}"] = [each for each in scores_of(run.result) if each.split == "test"]
+        return scores | {ALL_FOLDS: self.scores}
+
+    def classes(self) -> SiteClasses | None:
+        """Return a classifier's number of cases of each class at each site, over the test sets of all folds."""
+        if not self._board or not (table := scored_classes(self._board[0])):
+            return None
+        if all(map(self._is_whole, self._parts.values())):
+            return SiteClasses(table, "The test cases of all folds together. A dash means none.")
+        return SiteClasses(table, "The test cases of all folds together, except those whose scores a site withheld.")
 
     def notes(self) -> Iterator[str]:
         """Yield what the joined scores leave out, and what they rest on."""
@@ -102,6 +122,17 @@ class JoinedFolds:
         if first and all(each == first for each in others):  # planning from each fold's own data is part of the method
             return []
         return sorted(name for name in names if len({each.get(name) for each in settings}) > 1)
+
+
+def _test_score(run: FoldRun, metric: str) -> Score | None:
+    return next((split.get("", metric) for split in scoreboard(run.result) if split.split == "test"), None)
+
+
+def _row(name: str, score: Score) -> list[str]:
+    if score.metric == WITHIN_SITES:
+        # Each fold has its own model, so cases of different folds are not compared either.
+        return [f"{name} and folds", wording.figure(score), wording.basis(score, stratum="site and fold")]
+    return [name, wording.figure(score), wording.basis(score)]
 
 
 def _released(run: FoldRun, site: str) -> SiteEvaluation:

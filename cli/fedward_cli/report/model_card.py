@@ -11,6 +11,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_baselines
 from fedward_cli.report import data, guarantees
+from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.paired.linear_heads import is_linear_head
@@ -19,7 +20,7 @@ from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, limits, unit_notes
 from fedward_cli.report.site_classes import site_classes
-from fedward_cli.report.study import study_section
+from fedward_cli.report.study import study_section, with_local_training_sizes
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import shown_normalization, unused_fields
@@ -69,12 +70,13 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
     text = render(
         "model-card.md.jinja",
         result=result,
+        title=run_title(out, result),
         board=board,
         compared=baseline_tables(baselines.shown, result) if baselines else [],
         subgroups=list(subgroup_sections(result)),
         missing_channels=list(missing_channels(result, board, records)),
         prediction_checks=list(prediction_checks(out, result, board)),
-        study=study_section(result, board, settings),
+        study=study_section(with_local_training_sizes(out, result), board, settings),
         method=Table(["setting", "value"], list(method.items())),
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),

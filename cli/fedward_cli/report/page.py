@@ -21,19 +21,21 @@ from fedward_cli.report import charts, data, overview, wording
 from fedward_cli.report.charts import Line as Line
 from fedward_cli.report.charts import Plot as Plot
 from fedward_cli.report.charts import plot as plot
+from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.examples import Example as Example
-from fedward_cli.report.examples import read_examples
+from fedward_cli.report.examples import featured_examples, read_examples
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.model_card import read_settings, write_model_card
 from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.tables import INTERVALS, baseline_tables, write_scores
+from fedward_cli.report.patient_dots import patient_strips
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import limits, scoreboard
 from fedward_cli.report.site_classes import site_classes
 from fedward_cli.report.spreadsheets import write_tables
-from fedward_cli.report.study import study_section
+from fedward_cli.report.study import study_section, with_local_training_sizes
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.tasks import commands_for
 from fedward_imaging.progress import phase
@@ -58,9 +60,9 @@ def write_report(out: Path) -> Path:
     path = out / REPORT
     with phase("writing the report"):
         write_file(path, _page(out, result, records, with_scans=True))
-    write_tables(out, result, records)
-    if (baselines := read_baselines(out)) and baselines.scores:
-        write_scores(out / TABLES / "baselines.csv", baselines.scores)
+    write_tables(out, with_local_training_sizes(out, result), records)
+    if (baselines := read_baselines(out)) and baselines.shown:
+        write_scores(out / TABLES / "baselines.csv", baselines.scores, baselines.healthy)
     write_model_card(out, result, records, scoreboard(result))
     return path
 
@@ -78,9 +80,11 @@ def _page(out: Path, result: Result, records: tuple[RoundRecord, ...], *, with_s
     board = scoreboard(result)
     is_2d = result.task_record is not None and result.task_record.has_2d_regions
     baselines = read_baselines(out)
+    examples = read_examples(out, is_2d=is_2d) if with_scans else []
     return render(
         "report.html",
         result=result,
+        title=run_title(out, result),
         commands=commands_for(result.task) if result.task else None,
         trained=result.network or Network(),
         metric=metric,
@@ -95,14 +99,16 @@ def _page(out: Path, result: Result, records: tuple[RoundRecord, ...], *, with_s
         subgroups=list(subgroup_sections(result)),
         missing_channels=list(missing_channels(result, board, records)),
         prediction_checks=list(prediction_checks(out, result, board)),
-        study=study_section(result, board, read_settings(out)),
+        study=study_section(with_local_training_sizes(out, result), board, read_settings(out)),
         plots=_plots(metric, result, records) if result.rounds_planned else [],
         loss=charts.loss_plot(records, result),
         baselines=baselines,
         arms=data.compare(result, baselines, metric) if baselines and not baselines.shown else [],
         compared=baseline_tables(baselines.shown, result) if baselines else [],
         about_intervals=INTERVALS,
-        examples=read_examples(out, is_2d=is_2d) if with_scans else [],
+        examples=examples,
+        featured=featured_examples(examples),
+        strips=patient_strips(out, result) if examples else [],
         is_2d=is_2d,
         configuration=read_configuration(out),
         filters=data.filters(records),

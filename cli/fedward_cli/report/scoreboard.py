@@ -435,10 +435,7 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield "No site reported a score of this model."
         return
     if result.decision_rule and result.decision_rule.lesion:
-        yield (
-            "The scores assume drawn masks, and leave out the scans in which no lesion is drawn. With predicted masks, "
-            "they can be lower."
-        )
+        yield wording.ASSUMES_MASKS
     yield from _missing_clinical_scores(board, result)
     tested = {site for each in board if each.split == "external" for site in each.sites}
     held_out = tested & {site.name for site in result.sites if site.is_held_out_set}

@@ -28,12 +28,13 @@ def site_classes(out: Path, board: Sequence[SplitScores] = ()) -> SiteClasses | 
     if table := class_table(read_data_check(out).classes):
         return SiteClasses(table, "The training and validation cases; a dash stands for none, or for a single patient.")
     validation = next((each for each in board if each.split == "validation"), None)
-    if validation and (table := _scored_classes(validation)):
+    if validation and (table := scored_classes(validation)):
         return SiteClasses(table, "The validation cases only; a dash stands for none, or for a withheld count.")
     return None
 
 
-def _scored_classes(split: SplitScores) -> Table:
+def scored_classes(split: SplitScores) -> Table:
+    """Return the number of scored cases of each class at each site, as far as the sites released exact counts."""
     counts: dict[str, dict[str, int]] = {}
     for label in split.labels or [""]:
         for site in split.sites:

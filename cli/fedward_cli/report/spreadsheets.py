@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from pathlib import Path
 
@@ -19,7 +19,7 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     """Write `scores.csv`, `sites.csv`, `rounds.csv`, and for a classifier `roc.csv` and `calibration.csv`."""
     folder = out / TABLES
     folder.mkdir(exist_ok=True)
-    scores = (each.model_dump() | {"mean_without": " ".join(each.mean_without)} for each in scores_of(result))
+    scores = (each.model_dump() for each in scores_of(result))
     write_csv(folder / "scores.csv", Score.model_fields, (each.values() for each in scores))
     fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans")]
     # Released columns keep their places, so these come last, in the order in which they were added.
@@ -52,9 +52,19 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
 
 def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]]) -> None:
     """Write a table. Text that a spreadsheet would run or convert gets a leading apostrophe; None is left empty."""
-    content = csv_text([header, *rows])
+    content = csv_text([header, *(map(_cell, row) for row in rows)])
     # Excel reads UTF-8 only after a byte order mark.
     write_file(path, content.encode("utf-8" if content.isascii() else "utf-8-sig"))
+
+
+def write_scores_by_run(path: Path, runs: Mapping[str, Sequence[Score]]) -> None:
+    """Write the scores of several runs, with the name of the run in the first column."""
+    rows = ((name, *score.model_dump().values()) for name, scores in runs.items() for score in scores)
+    write_csv(path, ("run", *Score.model_fields), rows)
+
+
+def _cell(value: object) -> object:
+    return " ".join(map(str, value)) if isinstance(value, tuple) else value
 
 
 def _write_subgroups(path: Path, result: Result) -> None:
@@ -62,7 +72,7 @@ def _write_subgroups(path: Path, result: Result) -> None:
     fields.remove("site")
     fields.remove("mean_without")
     fields.remove("lesion_definition")
-    rows = [each.model_dump() | {"sites": " ".join(each.sites)} for each in result.subgroups]
+    rows = [each.model_dump() for each in result.subgroups]
     if rows:
         write_csv(path, fields, ([row[name] for name in fields] for row in rows))
     else:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
+from fedward_cli.folders.run import Folder
 from fedward_cli.records import Result, SiteResult, Split
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import plural, split_term
+from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.datasets.traits import Trait
 
 _NOT_KNOWN = "unknown"
@@ -134,15 +137,37 @@ def training_size(site: SiteResult, result: Result) -> str:
     return str(_training(site, result))
 
 
-def _training(site: SiteResult, result: Result) -> _Group:
+def with_local_training_sizes(out: Path, result: Result) -> Result:
+    """Fill in the training sizes that secure aggregation hides from the hub. Only a local run's folder has them."""
+    if not (result.network and result.network.is_secure):
+        return result
+    sites = []
+    for site in result.sites:
+        size = site.training_cases or _count_training(out, site, result)
+        sites.append(site.model_copy(update={"training_cases": size}))
+    return result.model_copy(update={"sites": tuple(sites)})
+
+
+def _count_training(out: Path, site: SiteResult, result: Result) -> int:
+    try:
+        members = CohortFolder.of_trainer(Folder(out).trainer(site.name)).read_fixed().members
+    except (OSError, ValueError):  # only a run's owner can read its cohorts
+        return 0
+    patients = [each.patient for each in members if each.part == "training" and not each.has_left]
+    return len(set(patients)) if _counts_patients(site, result) else len(patients)
+
+
+def _counts_patients(site: SiteResult, result: Result) -> bool:
+    """Return whether a site's training size is a number of patients, and not of cases."""
+    if Trait.PATIENTS_UNDECLARED in site.traits:
+        return False
     is_private = bool(result.network and result.network.patient_privacy)
-    counts_patients = is_private and result.task is not None and result.task.counts_private_patients
+    return is_private and result.task is not None and result.task.counts_private_patients
+
+
+def _training(site: SiteResult, result: Result) -> _Group:
     count = site.training_cases or None
-    return (
-        _Group(patients=count)
-        if counts_patients and Trait.PATIENTS_UNDECLARED not in site.traits
-        else _Group(cases=count)
-    )
+    return _Group(patients=count) if _counts_patients(site, result) else _Group(cases=count)
 
 
 def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> _Group:
@@ -187,6 +212,8 @@ def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
         yield f"No update of {', '.join(left_out)} is in the model, so those training cases are not counted."
     if result.network and result.network.is_secure:
         yield "With secure aggregation, sites do not report their numbers of training cases."
+        if not result.fetched and any(site.training_cases for site in result.sites):
+            yield "The training counts in this table were read from the local run's files instead."
     if folds := [f"{site.validation_fold} at {site.name}" for site in result.sites if site.validation_fold is not None]:
         yield f"The validation cases are one fold of a cross-validation (validationFold): {', '.join(folds)}."
     if any(split.split != "validation" for split in board):

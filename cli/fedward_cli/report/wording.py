@@ -20,6 +20,10 @@ from fedward_protocol.scores.known_metrics import digits_of, known_metric, unit_
 from fedward_protocol.text import listed
 
 APPROXIMATELY = "≈"
+ASSUMES_MASKS = (
+    "The scores assume ground-truth lesion masks, and exclude scans without an annotated lesion. "
+    "They may be lower with predicted masks."
+)
 _OVERLAP_FOUND = (
     "the model has seen some of these patients or near-duplicates of their scans, so the scores may be too high"
 )
@@ -164,19 +168,22 @@ def size(score: Score, counted: str = "") -> str:
     return plural(score.cases, "case") if score.cases else "unknown"
 
 
-def basis(score: Score) -> str:
-    """Return a phrase on how a score was combined over the sites, with its largest possible error if it has one."""
+def basis(score: Score, stratum: str = "site") -> str:
+    """Return a phrase on how a score was combined over the sites, with its largest possible error if it has one.
+
+    `stratum` names the groups within which a stratified AUC compares cases.
+    """
     if score.error_bound == UNBOUNDED:
-        return f"{_formation(score)}; off by an unknown amount"
+        return f"{_formation(score, stratum)}; off by an unknown amount"
     error = f"; off by at most {bound(score.error_bound)}" if score.error_bound else ""
-    return _formation(score) + _without(score) + error
+    return _formation(score, stratum) + _without(score) + error
 
 
-def _formation(score: Score) -> str:
+def _formation(score: Score, stratum: str) -> str:
     if score.statistic == "within sites":
-        return f"cases compared within each site, {size(score)}{', with noise' if score.has_noise else ''}"
+        return f"cases compared within each {stratum}, {size(score)}{', with noise' if score.has_noise else ''}"
     if score.statistic == "mean of classes" and score.metric == WITHIN_SITES:
-        return f"cases compared within each site, mean of the classes{', with noise' if score.has_noise else ''}"
+        return f"cases compared within each {stratum}, mean of the classes{', with noise' if score.has_noise else ''}"
     if score.has_noise:
         averaged = ["mean of the classes"] if score.statistic == "mean of classes" else []
         counted = [size(score)] if score.patients else []

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward.scores import CaseScores
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.heat_maps import class_direction, heat_map
 from fedward_imaging.classification.inference import load_classifier
@@ -20,7 +21,7 @@ from fedward_imaging.datasets.classified_cases import examples_of_job
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.scans import read_case
-from fedward_imaging.samples import evenly
+from fedward_imaging.samples import evenly, from_worst_to_best
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.classifier import (
     explained_class,
@@ -37,7 +38,7 @@ from fedward_protocol.plan import Plan
 
 _MOST_PICTURES = 60
 _MOST_VOLUMES = 6
-"""The number of validation volumes among which the examples are chosen. Each passes the backbone once more."""
+"""The number of volumes among which the examples are chosen if no scores are stored. Each needs a forward pass."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,17 +69,25 @@ class _Answer:
 
 
 def write_examples(
-    plan: Plan, model: Path, data: Path, out: Path, count: int = 3, thresholds: Mapping[str, float] | None = None
+    plan: Plan,
+    model: Path,
+    data: Path,
+    out: Path,
+    count: int = 3,
+    thresholds: Mapping[str, float] | None = None,
+    scores: CaseScores | None = None,
 ) -> None:
-    """Write heat maps of `count` held-out cases: the model's worst errors, and its most confident case.
+    """Write heat maps of `count` held-out cases: by default the worst, the median and the best prediction.
 
-    `thresholds` are the final model's decision thresholds, by the key of a class.
+    `thresholds` are the final model's decision thresholds, by the key of a class. With the model's `scores`, all
+    held-out cases are ranked. Otherwise a sample of them is predicted and ranked.
 
     The .npz file has `labels`, "case 1" and so on, because a case's own name may be a patient's; and for case i:
 
     pixels_i, heat_i, caption_i: the attributes of the `HeatMap` of the class that `explained_class` chooses.
     explained_i: the name of that class.
     note_i: a sentence with the given class and the model's probabilities.
+    rank_i: such as "worst of 12".
 
     Raises:
         RefusedError: the dataset cannot be used.
@@ -91,18 +100,23 @@ def write_examples(
     by_target = thresholds_by_target(plan.data, {**(thresholds or {}), **given_thresholds(plan.data)})
 
     held_out = split.test if plan.only_tests else split.validation
+    predicted = _stored_probabilities(scores, plan) if scores else {}
+    if not predicted:
+        for example in evenly(held_out, _MOST_VOLUMES if has_volumes(plan.training) else _MOST_PICTURES):
+            pictures = pictures_of_scan(read_case(dataset.folder, example.kept, dataset.channels), plan)
+            logarithms = log_probabilities(classifier.logits(classifier.inputs(pictures))[None], counts)
+            predicted[example.case.name] = [np.exp(each[0]) for each in logarithms]
+
     answers = []
-    for example in evenly(held_out, _MOST_VOLUMES if has_volumes(plan.training) else _MOST_PICTURES):
-        pictures = pictures_of_scan(read_case(dataset.folder, example.kept, dataset.channels), plan)
-        logarithms = log_probabilities(classifier.logits(classifier.inputs(pictures))[None], counts)
-        for target, given in enumerate(example.classes):
+    for example in held_out:
+        for target, probabilities in enumerate(predicted.get(example.case.name, ())):
+            given = example.classes[target]
             if given is not None:
-                probabilities = np.exp(logarithms[target][0])
                 answers.append(_Answer(example.kept, target, given, probabilities, by_target.get(target)))
 
     chosen = _chosen(answers, count)
     arrays: dict[str, NDArray[Any]] = {"labels": np.array([f"case {number + 1}" for number in range(len(chosen))])}
-    for index, answer in enumerate(chosen):
+    for index, (rank, answer) in enumerate(chosen):
         scan = read_case(dataset.folder, answer.case, dataset.channels)
         explained = explained_class(answer.probabilities, answer.predicted)
         direction = class_direction(counts, answer.target, explained)
@@ -113,23 +127,36 @@ def write_examples(
             f"caption_{index}": np.array(found.caption),
             f"explained_{index}": np.array(show_class(plan.data, answer.target, explained)),
             f"note_{index}": np.array(_note(answer, plan)),
+            f"rank_{index}": np.array(rank),
         }
     with replacing(out) as file:
         np.savez_compressed(file, **arrays)  # type: ignore[arg-type]
 
 
-def _chosen(answers: Sequence[_Answer], count: int) -> list[_Answer]:
-    """Return the answers that disagree most with the labels, each of another case, and last the one that agrees most.
+def _stored_probabilities(scores: CaseScores, plan: Plan) -> dict[str, list[Floats]]:
+    """Return each target's class probabilities, by the name of the case."""
+    boundaries = np.cumsum(logit_counts(plan.data))[:-1]
+    by_case = {}
+    for case, row in zip(scores.cases, scores.probabilities or (), strict=False):
+        targets = np.split(np.array(row), boundaries)
+        # Of two classes, only the positive one is stored.
+        by_case[case] = [np.append(1 - each, each) if len(each) == 1 else each for each in targets]
+    return by_case
 
-    A shortcut, such as a marker that only ill patients have, shows in the surest positive case and not in the errors.
-    """
-    surest = max(answers, key=lambda each: (not each.is_negative, each.agreement), default=None)
+
+def _chosen(answers: Sequence[_Answer], count: int) -> list[tuple[str, _Answer]]:
+    """Rank the cases by their worst answer, and return `count` of them with the names of their ranks."""
     worst: dict[str, _Answer] = {}
     for answer in sorted(answers, key=lambda each: (each.is_correct, each.agreement)):
         worst.setdefault(answer.case.name, answer)
-    chosen = list(worst.values())[: max(1, count - 1)]
-    if surest and len(chosen) < count and all(each.case is not surest.case for each in chosen):
-        chosen.append(surest)
+    chosen = from_worst_to_best(list(worst.values()), count)
+
+    true_positives = [each for each in answers if each.is_correct and not each.is_negative]
+    if len(chosen) > 1 and true_positives:
+        # A shortcut, such as a marker that only ill patients have, shows best in the most confident true positive.
+        best = max(true_positives, key=lambda each: each.agreement)
+        if all(answer.case is not best.case for _, answer in chosen):
+            chosen[-1] = ("best true positive", best)
     return chosen
 
 

@@ -1,7 +1,9 @@
-"""Slices of held-out cases with truth and prediction, for the report."""
+"""Slices of held-out cases with ground truth and prediction, for the report."""
 
 from __future__ import annotations
 
+import math
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +11,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from fedward.scores import CaseScores
 from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.names import wanted_channels
@@ -17,7 +20,7 @@ from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.outlines import as_pixels, clearest_view, views_of
-from fedward_imaging.samples import evenly
+from fedward_imaging.samples import evenly, from_worst_to_best
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
@@ -27,8 +30,12 @@ from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
 
 
-def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 3) -> None:
+def write_examples(
+    plan: Plan, model: Path, data: Path, out: Path, count: int = 3, scores: CaseScores | None = None
+) -> None:
     """Predict `count` held-out cases and write an axial slice of each, the one with most of the regions.
+
+    With the model's `scores`, the cases range from the worst Dice to the best. Otherwise they are chosen by position.
 
     The .npz file has `regions`, their names; `labels`, "case 1" and so on, because a case's own name may be a
     patient's; and for case i:
@@ -39,6 +46,7 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     truth_i, prediction_i: boolean (regions, X, Y).
     spacing_i: millimetres along X and Y.
     dice_i: of the whole case, mean over regions; NaN if it has none.
+    rank_i: such as "worst of 12"; empty if the case was not chosen by its score.
 
     Raises:
         RefusedError: the dataset cannot be used.
@@ -46,16 +54,26 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     device, threads = prepare_device()
     dataset = open_dataset(data, Selection.for_job(plan, is_external=plan.only_tests))
     split = cases_of_job(dataset.check(case_reader(dataset.channels, threads)))
-    cases = evenly(split.test, count) if plan.only_tests else split.validation[:count]
+    cases = _choose_cases(split.test if plan.only_tests else split.validation, count, scores)
     network = load_network(plan, model).to(device)
     arrays: dict[str, NDArray[np.generic]] = {
         "labels": np.array([f"case {number}" for number in range(1, len(cases) + 1)]),
         "regions": np.array(region_names(plan.data)),
     }
-    for index, case in enumerate(cases):
+    for index, (rank, case) in enumerate(cases):
+        arrays[f"rank_{index}"] = np.array(rank)
         arrays |= {f"{name}_{index}": values for name, values in _example(network, dataset.folder, case, plan).items()}
     with replacing(out) as file:
         np.savez_compressed(file, **arrays)  # type: ignore[arg-type]
+
+
+def _choose_cases(cases: Sequence[Case], count: int, scores: CaseScores | None) -> list[tuple[str, Case]]:
+    dice = dict(zip(scores.cases, scores.values.get("dice", ()), strict=False)) if scores else {}
+    # A healthy case without a false positive has no Dice.
+    scored = [case for case in cases if not math.isnan(dice.get(case.name, math.nan))]
+    if not scored:
+        return [("", case) for case in evenly(cases, count)]
+    return from_worst_to_best(sorted(scored, key=lambda case: dice[case.name]), count)
 
 
 def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
@@ -64,7 +82,12 @@ def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -
     found = segment(network, scan.image, scan.affine, plan)
     spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
     depths = (parts == INSIDE).sum(axis=1, dtype=np.uint16)
-    level = int(depths[truth].sum(axis=(0, 1)).argmax())
+    areas = depths[truth].sum(axis=(0, 1))
+    if not areas.any():
+        # The ground truth is empty, so show the largest false positive.
+        for index, is_annotated in enumerate(parts.T != UNKNOWN):
+            areas = areas + (found.mask(index) & is_annotated[truth]).sum(axis=(0, 1))
+    level = int(areas.argmax())
     regions = parts.T[:, truth[..., level]]
     prediction = np.stack([found.mask(index)[..., level].copy() for index in range(len(regions))])
     channels = wanted_channels(plan.data)

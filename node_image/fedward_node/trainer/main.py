@@ -21,6 +21,7 @@ from fedward_imaging.progress import watched
 from fedward_imaging.training.openmp import limit_spinning
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
+from fedward_node.trainer.evaluations import Evaluations
 from fedward_node.trainer.isolation import check_isolation
 from fedward_node.trainer.isolation import wait_for_isolation as wait_for_isolation  # its released import path
 from fedward_node.trainer.launch import create_first_model
@@ -94,9 +95,12 @@ def _run(chosen: argparse.Namespace) -> int:
             compare_with_baselines(plan, chosen.model, dict(chosen.data), chosen.out)
             return 0
         case "examples":
-            decision_rule = {"thresholds": chosen.thresholds} if chosen.thresholds else {}
+            known = {"thresholds": chosen.thresholds} if chosen.thresholds else {}
+            if chosen.state and chosen.digest:
+                split = "test" if plan.only_tests else "validation"
+                known["scores"] = Evaluations(chosen.state, plan).scores(chosen.digest, split)
             import_module(plan.model.program_module).write_examples(
-                plan, chosen.model, chosen.data, chosen.out, chosen.count, **decision_rule
+                plan, chosen.model, chosen.data, chosen.out, chosen.count, **known
             )
             return 0
         case _:
@@ -175,6 +179,8 @@ def _parser() -> argparse.ArgumentParser:
     show.add_argument("--count", type=int, default=3, help="how many cases")
     show.add_argument("--out", type=Path, required=True, help="the .npz file to write")
     show.add_argument("--thresholds", type=json.loads, help="a classifier's decision thresholds by class, as JSON")
+    show.add_argument("--state", type=Path, help="the trainer's state folder, whose stored scores rank the cases")
+    show.add_argument("--digest", type=bytes.fromhex, help="the model's SHA-256, under which those scores are stored")
 
     look = commands.add_parser("inspect", help="count a dataset's cases and what is wrong with them; needs no plan")
     look.add_argument("--data", type=Path, required=True, help="the dataset's folder, read only")

@@ -20,8 +20,8 @@ from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained, training_name
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
 from fedward_cli.report.rendering import render
-from fedward_cli.report.site_classes import site_classes
-from fedward_cli.report.spreadsheets import write_csv
+from fedward_cli.report.site_classes import SiteClasses, site_classes
+from fedward_cli.report.spreadsheets import write_csv, write_scores_by_run
 from fedward_cli.report.table import Table
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.files import write_file
@@ -58,7 +58,7 @@ def write_comparison(
             write_file(out / f"{name}.svg", pictures[name])
         else:
             (out / f"{name}.svg").unlink(missing_ok=True)
-    write_scores(out / SCORES, paired.scores)
+    write_scores(out / SCORES, paired.scores, paired.healthy)
     points = (
         (
             curve.run.variant,
@@ -74,22 +74,43 @@ def write_comparison(
     )
     header = ["variant", "seed", "round", "steps", "metric", "value", *(["fold"] if paired.folds else [])]
     write_csv(out / f"{_CURVES}.csv", header, (point[: len(header)] for point in points))
-    checked = [*(run.folder for run in paired.runs if run.variant == FEDERATED), out]
+    joined = dict(_joined_folds(paired)) if paired.folds else {}
+    _write_folds(out / "folds.csv", joined)
     page = render(
         "paired.html",
         paired=paired,
         splits=splits,
-        joined=dict(_joined_folds(paired)) if paired.folds else {},
+        joined=joined,
         pictures={name: _address(picture) for name, picture in pictures.items()},
         settings=_settings(paired.runs),
         failures=failures,
-        classes=next(filter(None, map(site_classes, checked)), None),
+        classes=_classes(out, paired, joined),
         warnings=[*paired.warnings, *(warnings_of_runs(paired.trainings) if warnings is None else warnings)],
         notes=[*changes, INTERVALS, *notes_on(paired)],
         reports={str(run): Path(os.path.relpath(run.folder / REPORT, out)).as_posix() for run in paired.trainings},
     )
     write_file(out / PAGE, page)
     return out / PAGE
+
+
+def _classes(out: Path, paired: PairedScores, joined: Mapping[str, JoinedFolds]) -> SiteClasses | None:
+    if paired.folds:
+        # A fold's data check leaves out its test patients. The variant with the most sites shows everybody.
+        tables = filter(None, (folds.classes() for folds in joined.values()))
+        return max(tables, key=lambda classes: len(classes.table.header), default=None)
+    checked = [*(run.folder for run in paired.runs if run.variant == FEDERATED), out]
+    return next(filter(None, map(site_classes, checked)), None)
+
+
+def _write_folds(path: Path, joined: Mapping[str, JoinedFolds]) -> None:
+    runs = {}
+    for training, folds in joined.items():
+        for fold, scores in folds.scores_by_fold().items():
+            runs[f"{training}, {fold}"] = scores
+    if runs:
+        write_scores_by_run(path, runs)
+    else:
+        path.unlink(missing_ok=True)
 
 
 def _joined_folds(paired: PairedScores) -> Iterator[tuple[str, JoinedFolds]]:

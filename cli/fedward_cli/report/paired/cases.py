@@ -41,6 +41,7 @@ class ScoredCase:
         values: its scores by metric.
         predictions: a classifier's predictions, for each class that is known of the case.
         drawn: whether the label has each region that the site draws; empty if the run has not recorded that.
+        fold: the number of the fold that tested the case; None outside a joined cross-validation.
     """
 
     split: Split
@@ -49,6 +50,7 @@ class ScoredCase:
     values: Mapping[str, float]
     predictions: Mapping[str, Prediction]
     drawn: Mapping[str, bool] = field(default_factory=dict)
+    fold: int | None = None
 
 
 def held_out_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:

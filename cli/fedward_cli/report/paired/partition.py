@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
@@ -136,7 +136,7 @@ def _tested_once(runs: Sequence[FoldRun]) -> dict[CaseKey, ScoredCase]:
                 f"{run.fold} has tested {plural(repeated, 'case')} of another fold's patients, because the data have "
                 "changed between the runs; train all folds again in another folder"
             )
-        cases |= own
+        cases |= {key: replace(case, fold=run.fold.number) for key, case in own.items()}
     return cases
 
 

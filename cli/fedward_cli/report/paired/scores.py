@@ -268,8 +268,18 @@ class PairedScores:
                 cpu_seconds=fmean(times) if times else None,
                 folds=self.folds,
                 is_held_out_set=split == "external" and is_held_out_set,
+                by_fold=self._by_fold(metric, runs, keys),
             )
         return rows
+
+    def _by_fold(self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey]) -> dict[int, float]:
+        """Return a variant's score on each fold's share of some cases, averaged over the seeds."""
+        scores = {}
+        for fold in range(1, (self.folds or 0) + 1):
+            tested = [key for key in keys if self._cases[runs[0].folder][key].fold == fold]
+            if tested and (measured := self._measure(metric, runs, tested)):
+                scores[fold] = fmean(measured.seeds)
+        return scores
 
     def _measure(self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey]) -> Measured | None:
         """Score the runs of one variant on some cases. All runs group the cases into patients as the first does."""

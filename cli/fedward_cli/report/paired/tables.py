@@ -55,8 +55,11 @@ class SplitTables:
     caution: str
 
 
-def tables_of(scores: Sequence[ComparedScore], counted: str) -> Iterator[SplitTables]:
-    """Yield the tables of each split that has scores. `counted` is "patient" or "case"."""
+def tables_of(scores: Sequence[ComparedScore], counted: str, subject: str = "training") -> Iterator[SplitTables]:
+    """Yield the tables of each split that has scores.
+
+    `counted` is "patient" or "case", and `subject` is the heading above the rows' names.
+    """
     for split in SPLITS:
         overall = [each for each in scores if each.split == split and not each.site]
         if not overall:
@@ -65,7 +68,7 @@ def tables_of(scores: Sequence[ComparedScore], counted: str) -> Iterator[SplitTa
         of_sites = [each for each in scores if each.site and (each.split, each.metric) == (split, first.metric)]
         caution = " ".join(_cautions(overall, counted))
         heading = heading_of(max(overall, key=lambda each: each.patients), counted)
-        yield SplitTables(split, heading, overall, _overall(overall), _by_site(overall, of_sites), caution)
+        yield SplitTables(split, heading, overall, _overall(overall, subject), _by_site(overall, of_sites), caution)
 
 
 def heading_of(score: ComparedScore, counted: str) -> str:
@@ -119,10 +122,28 @@ def summary_parts(splits: Iterable[SplitTables]) -> Iterator[str | Table]:
         yield INTERVALS
 
 
-def write_scores(path: Path, scores: Sequence[ComparedScore]) -> None:
-    """Write the scores as CSV, unrounded, with columns for each seed and for the secondary metric."""
+def write_scores(path: Path, scores: Sequence[ComparedScore], healthy: Sequence[ComparedScore] = ()) -> None:
+    """Write the scores as CSV, unrounded, with columns for each seed, for the secondary metric and for each fold.
+
+    The rows `healthy` have another metric, so they go into a second file, whose name ends in `-healthy`.
+    """
+    _write_rows(path, scores)
+    second = path.with_stem(f"{path.stem}-healthy")
+    if healthy:
+        _write_rows(second, healthy)
+    else:
+        second.unlink(missing_ok=True)
+
+
+def _fold_numbers(scores: Sequence[ComparedScore]) -> range:
+    count = max((score.folds or 0 for score in scores), default=0)
+    return range(1, count + 1)
+
+
+def _write_rows(path: Path, scores: Sequence[ComparedScore]) -> None:
+    folds = _fold_numbers(scores)
     seeds = sorted({seed for score in scores for seed in score.seeds})
-    left_out = ("seeds", "rare_classes", "secondary", "folds", "is_held_out_set", *_AFTER_SEEDS)
+    left_out = ("seeds", "rare_classes", "secondary", "folds", "by_fold", "is_held_out_set", *_AFTER_SEEDS)
     fields = [name for name in ComparedScore.model_fields if name not in left_out]
 
     def row(score: ComparedScore) -> list[object]:
@@ -133,11 +154,13 @@ def write_scores(path: Path, scores: Sequence[ComparedScore]) -> None:
             *map(score.seeds.get, seeds),
             *map(values.get, _AFTER_SEEDS),
             *map(secondary.get, _OF_SECONDARY),
+            *map(score.by_fold.get, folds),
         ]
 
     of_seeds = [f"seed_{seed}" for seed in seeds]
     of_secondary = [f"secondary_{name}" for name in _OF_SECONDARY]
-    write_csv(path, [*fields, *of_seeds, *_AFTER_SEEDS, *of_secondary], map(row, scores))
+    of_folds = [f"fold_{fold}" for fold in folds]
+    write_csv(path, [*fields, *of_seeds, *_AFTER_SEEDS, *of_secondary, *of_folds], map(row, scores))
 
 
 def notes_on(paired: PairedScores) -> Iterator[str]:
@@ -157,15 +180,16 @@ def _is_private(result: Result) -> bool:
     return result.network is not None and bool(result.network.patient_privacy or result.network.score_loss)
 
 
-def _overall(scores: Sequence[ComparedScore]) -> Table:
+def _overall(scores: Sequence[ComparedScore], subject: str) -> Table:
     first = scores[0]
     reference = next((each.title for each in scores if each.variant == first.reference), first.reference)
     seeds = sorted({seed for score in scores for seed in score.seeds})
     has_several_seeds = any(len(score.seeds) > 1 for score in scores)
     header = [
-        "training",
+        subject,
         _title(first),
         "each seed",
+        "each fold",
         f"minus {reference} (95% CI)",
         _title(first.secondary) if first.secondary else "",
         "steps",
@@ -176,6 +200,7 @@ def _overall(scores: Sequence[ComparedScore]) -> Table:
             score.title,
             value_text(score),
             ", ".join(_number(score.seeds.get(seed), score) for seed in seeds) if has_several_seeds else "",
+            ", ".join(_number(score.by_fold.get(fold), score) for fold in _fold_numbers(scores)),
             difference_text(score),
             _secondary(score.secondary) if score.secondary else "",
             f"{score.steps:,}" if score.steps else UNKNOWN,
